@@ -27,6 +27,7 @@ from node.auth.authenticator import Authenticator
 from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
+from node.management.actions import NodeActions
 from node.management.administration import Administration
 from node.management.alarms.finding import Text
 from node.management.alarms.table import LocalAlarm
@@ -43,6 +44,7 @@ from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.management.stats.recorder import record
 from node.management.status import CoreStatus
+from node.management.view.node import NodeView
 from node.net.listener import Listener
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
@@ -198,7 +200,7 @@ class Node:
             await self._serve()
             if self._failure is None:
                 await self._drain()
-                await self._administration.drain_watch.wait_until_answered()
+                await self._actions.drain_watch.wait_until_answered()
         finally:
             await self._close()
         if isinstance(self._failure, DamagedStore | UnsupportedVersion):
@@ -243,12 +245,7 @@ class Node:
             now_ms=self._clock.now_ms(),
         )
         self._resync_task = bootstrap.attach(core.host)
-        self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
-        self._authenticator = Authenticator(
-            lambda: core.metadata, self._resources.tokens, self._resources.chain
-        )
-        local = local_login(config, self._siblings.node_directory)
-        self._login_gate = LoginGate(config, core.host, self._authenticator, local)
+        self._build_login_gate()
         self._monitor = ClusterMonitor(core.host.handles, core.names)
         self._driver = driver = Driver(
             core,
@@ -267,7 +264,8 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
-        self._memory_holders = MemoryHolders(core, root=self, program_bytes=self._baseline_rss_bytes)
+        self._view = NodeView(core, lambda: self._network.refusals())  # noqa: PLW0108 - it is built later
+        self._memory_holders = MemoryHolders(self._view, root=self, program_bytes=self._baseline_rss_bytes)
         self._alarms = ResourceAlarms(
             config,
             core,
@@ -290,6 +288,15 @@ class Node:
             self._monitor,
             self._status,
         )
+
+    def _build_login_gate(self) -> None:
+        config, core = self._config, self._core
+        self._resources.tls.has_user = lambda name: core.metadata.accounts.user(name) is not None
+        self._authenticator = Authenticator(
+            lambda: core.metadata, self._resources.tokens, self._resources.chain
+        )
+        local = local_login(config, self._siblings.node_directory)
+        self._login_gate = LoginGate(config, core.host, self._authenticator, local)
 
     def _build_client_listeners(self) -> None:
         self._core.frontend.context.stopwatch.now_ms = self._clock.peek_ms
@@ -350,14 +357,15 @@ class Node:
 
     def _build_management(self) -> None:
         """Wire what operators see and change: status, metrics and the HTTP API."""
-        config, core, names = self._config, self._core, self._core.names
+        config, core = self._config, self._core
+        self._actions = NodeActions(core, self._driver.wake)
         self._build_status()
         self._administration = Administration(core, self._driver.wake, self._queries)
         managed = ManagedNode(
-            core,
+            self._view,
             self._status,
             self._administration,
-            names,
+            self._actions,
             self._listener.accept,
             self._open_ports,
             self._queries,
@@ -374,7 +382,7 @@ class Node:
             amqp_options=amqp_options(config),
             trusts_loopback=config.trust_loopback,
         )
-        serve_queries(managed, self._driver.wake, self._memory_holders)
+        serve_queries(managed, self._memory_holders)
         self._http_server = AdminServer(
             build(self._status, managed, trusts_loopback=config.trust_loopback), self._driver.rouse
         )
@@ -393,7 +401,7 @@ class Node:
         scrub_alarms = self._build_scrubber()
         self._status = CoreStatus(
             config,
-            core,
+            self._view,
             self._login_gate.identify,
             self._cluster_stats,
             siblings=self._siblings,
@@ -408,7 +416,6 @@ class Node:
                 *scrub_alarms,
             ],
             log_bytes=self._store.log_bytes,
-            refusals=self._network.refusals,
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
             reclaimable_bytes=lambda: self._environment.space.reclaimable_bytes,
@@ -439,11 +446,11 @@ class Node:
         ]
 
     def _build_local_stats(self) -> LocalStats:
-        config, core = self._config, self._core
+        config = self._config
         self._queries.serve(DiskUse, partial(answer_disk_use, self._environment.space, self._writer))
         process = self._process_stats = ProcessStats(
             config.name,
-            core,
+            self._view,
             sockets_max=clients_max(config.connections_max),
             memory_bytes_max=config.memory_bytes_max or usable_bytes(),
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
@@ -452,10 +459,10 @@ class Node:
         )
         return LocalStats(
             config.name,
-            core,
+            self._view,
             socket_stats_of=self._listener.socket_stats,
             name_of=self._listener.name_of,
-            wake=self._driver.wake,
+            actions=self._actions,
             describe_process=process.row,
             attention=lambda: self._status.attention(),  # noqa: PLW0108 - the status is built later
             lines=self._resources.lines,
@@ -534,7 +541,7 @@ class Node:
         self._status.serving = True
         self._out_of_memory.serve()
         self._links.start()
-        self._tasks.append(_spawn(record(self._core, self._cluster_stats, self._status.update_copied)))
+        self._tasks.append(_spawn(record(self._cluster_stats, self._status.update_copied)))
         if self._config.guest_warning:
             self._tasks.append(
                 _spawn(self._guest_warning.run(self._administration, is_logged=self._siblings.is_first))

@@ -30,7 +30,6 @@ from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.awaiting import NO_QUORUM_TEXT, Replies, run_script
-from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, Command, QueueMovedError, RetiredError, UnansweredError
 from node.management.links import await_stopped
 from node.management.queries import Queries
@@ -75,11 +74,10 @@ class Administration:
     """
 
     def __init__(self, core: NodeCore, wake: Callable[[], None], queries: Queries | None = None) -> None:
-        self._core = core
+        self._core, self._context = core, core.frontend.context
         self._queries = queries
         self._wake = wake
         core.loops.auditor.write = _log
-        self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
     def caller(self, identity: Identity) -> Caller:
         """Add the tags to an authenticated identity."""
@@ -181,7 +179,7 @@ class Administration:
                 await self._reserve_memory(
                     charges.Charge(charges.QUEUE.what, charges.QUEUE.need, size_bytes), done if start else ""
                 )
-            pending = Replies(self._core, METADATA_GROUP, caller.name)
+            pending = Replies(self._context.requests, METADATA_GROUP, caller.name)
             for _, command, _ in batch:
                 pending.add(prefix, command)
                 if is_yield_due():  # a command with large arguments takes milliseconds
@@ -214,9 +212,11 @@ class Administration:
 
     async def _reserve_memory(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""
-        guard = self._core.frontend.context.memory
-        if refusal := await self.run(guard.admit, charge):
+        if refusal := await self.run(self._context.memory.admit, charge):
             raise ResourceError(f"{refusal}{note}")
+
+    async def admit_stream_name(self, record: QueueRecord, name: bytes) -> None:
+        await self.run(self._context.stream_names.admit, record, name)
 
     async def change_queue(
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
@@ -407,14 +407,14 @@ class Administration:
         """Wait until this node has its lease, and follows the metadata closely. False: the time is over."""
         try:
             async with asyncio.timeout(timeout_s):
-                await self.run(self._core.frontend.context.metadata_sync.await_current)
+                await self.run(self._context.metadata_sync.await_current)
         except TimeoutError:
             return False
         return True
 
     async def read_barrier(self) -> bool:
         """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
-        self._core.frontend.context.metadata_sync.need()  # a lazy follower would get what it lacks with a heartbeat
+        self._context.metadata_sync.need()  # a lazy follower would get what it lacks with a heartbeat
         return await self._try_read_barrier(METADATA_GROUP, self._core.barrier)
 
     async def queue_barrier(self, record: QueueRecord) -> None:
@@ -464,10 +464,6 @@ class Administration:
             raise outcome
         await self.record(caller, Detail("cluster", "changed", text=text))
         return outcome
-
-    def watch_drain(self, draining: Collection[int]) -> None:
-        """The caller waits for the removal of these members, and is told the present roster; see drain_watch.py."""
-        self.drain_watch.note_poll(draining)
 
     async def catch_up(self) -> None:
         """Wait until this node has applied all metadata committed so far."""
@@ -524,7 +520,7 @@ class Administration:
         user: str = INTERNAL_USER,
     ) -> asyncio.Future[T]:
         """`run_script`, for one that may submit commands."""
-        result = run_script(self._core, script, *args, user=user)
+        result = run_script(self._context.requests, script, *args, user=user)
         if not result.done():
             self._wake()
         return result

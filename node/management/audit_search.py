@@ -13,12 +13,11 @@ from node.broker.metadata.audit.trail import Record
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.control.audit_archiver import AUDIT_SHARD, MIXED_PAGE_HEAD, PAGE_HEAD
-from node.core import NodeCore
 from node.management.administration import Administration
-from node.management.awaiting import await_disk_read
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
 from node.message.records import read_record
 from node.system.cooperative import yield_if_due
 
@@ -89,7 +88,7 @@ class AuditPages(ShardQuery, about="audit"):
 
 async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: int) -> SearchResult:
     """The outboxes are read first: what has left them by then is in the streams."""
-    trail = stats.local.core.metadata.audit
+    trail = stats.local.view.metadata.audit
     outboxes = trail.outboxes.by_stream
     records = [each for each in trail.summaries() if each["id"] < before and wanted.matches(each)]
     befores = [
@@ -108,10 +107,10 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     )
 
 
-def displaced_ms_by_user(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
+def displaced_ms_by_user(view: NodeView, wanted: AuditFilter) -> dict[str, int]:
     """The users whose displaced records might have matched, each with the time of the last. "" is the broker."""
     user, found = wanted.exact.get("user"), dict[str, int]()
-    for section in core.metadata.audit.outboxes.sections.values():
+    for section in view.metadata.audit.outboxes.sections.values():
         is_wanted = user is None or section.user in (user, OTHER_USERS)
         if is_wanted and section.displaced_ms >= max(wanted.since_ms, 1):
             found[section.user] = max(found.get(section.user, 0), section.displaced_ms)
@@ -125,14 +124,14 @@ def _newest_records(records: list[Record], lowest_id: int = 0) -> list[Record]:
 
 
 async def answer_pages(
-    core: NodeCore, changes: Administration, query: AuditPages
+    view: NodeView, changes: Administration, query: AuditPages
 ) -> AsyncIterator[list[Any]]:
     is_current = await changes.shard_barrier(AUDIT_SHARD)
-    if AUDIT_SHARD not in core.shards:
+    if AUDIT_SHARD not in view.shards:
         yield [[]]
         return
     yield [[AUDIT_SHARD]]
-    found = await _StreamSearch(core, read_row(AuditFilter, query.filter)).run(query.befores, query.count)
+    found = await _StreamSearch(view, read_row(AuditFilter, query.filter)).run(query.befores, query.count)
     yield [found._replace(is_complete=found.is_complete and is_current)]
 
 
@@ -148,9 +147,9 @@ class _Page(NamedTuple):
 class _StreamSearch:
     """Reads the pages of all streams in this node's replica, those with the highest ids first."""
 
-    def __init__(self, core: NodeCore, wanted: AuditFilter) -> None:
-        self._core = core
-        self._machine = core.shards[AUDIT_SHARD]
+    def __init__(self, view: NodeView, wanted: AuditFilter) -> None:
+        self._view = view
+        self._machine = view.shards[AUDIT_SHARD]
         self._filter = wanted
         self._next_pages: list[_Page] = []  # a heap, with one page of each stream
         self._is_complete = True
@@ -205,9 +204,9 @@ class _StreamSearch:
 
     async def _read(self, stream: int, offset: int) -> bytes:
         """Empty: the stream has dropped the page, or it cannot be read. A merge may move it meanwhile."""
-        core = self._core
+        view = self._view
         await yield_if_due()
-        while core.shards.get(AUDIT_SHARD) is self._machine:
+        while view.shards.get(AUDIT_SHARD) is self._machine:
             history = self._machine.history(AUDIT_STREAMS[stream])
             if history is None or not history.start <= offset < history.end:
                 return b""
@@ -215,9 +214,9 @@ class _StreamSearch:
             index, command_offset, first = extent.run[:3]
             with suppress(RepairPending, LostEntry, KeyError):
                 try:
-                    data = core.host.repair.entry(AUDIT_SHARD, index).data
+                    data = view.entry(AUDIT_SHARD, index).data
                 except ReadPending:
-                    await await_disk_read(core)
+                    await view.await_disk_read()
                     continue
                 found = commands.find(data, command_offset, first + offset - extent.start, 1)
                 if found.data:

@@ -5,16 +5,15 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from node.broker.events import INTERNAL_USER
-from node.core import NodeCore
 from node.management.interfaces import Command, UnansweredError
-from node.session.pending_requests import Args, NoReply, Script, T, Task
+from node.session.pending_requests import Args, NoReply, PendingRequests, Script, T, Task
 
 NO_QUORUM_TEXT: Final = "no quorum responded; the change may still be applied"
 CUT_OFF_TEXT: Final = "this node was cut off from the others; check whether the change was applied"
 
 
 def run_script(
-    core: NodeCore,
+    requests: PendingRequests,
     script: Callable[[Task, *Args], Generator[None, Any, T]],
     *args: *Args,
     user: str = INTERNAL_USER,
@@ -39,7 +38,7 @@ def run_script(
             if not result.cancelled():
                 result.set_result(value)
 
-    started = core.frontend.context.requests.run(pass_result, user=user)
+    started = requests.run(pass_result, user=user)
     result.add_done_callback(lambda _: started.close())
     return result
 
@@ -47,8 +46,8 @@ def run_script(
 class Replies:
     """Of many commands for one group. It costs much less than a `run_script` for each."""
 
-    def __init__(self, core: NodeCore, group: int, user: str) -> None:
-        self._core, self._group, self._user = core, group, user
+    def __init__(self, requests: PendingRequests, group: int, user: str) -> None:
+        self._requests, self._group, self._user = requests, group, user
         self._replies: list[object] = []
         self._unsent: list[tuple[bytes, ...]] = []
         self._pending_count = 0
@@ -56,7 +55,7 @@ class Replies:
         self._all_replied = asyncio.Event()
 
     def add(self, prefix: tuple[bytes, ...], command: Command) -> None:
-        task = self._core.frontend.context.requests.run(self._collect, len(self._replies), user=self._user)
+        task = self._requests.run(self._collect, len(self._replies), user=self._user)
         self._replies.append(None)
         self._pending_count += 1
         self._unsent.append(prefix + command(task.request(self._group, has_deadline=True)))
@@ -64,7 +63,7 @@ class Replies:
     def submit(self) -> None:
         """All in one turn, so that they share a round. The caller must wake the driver."""
         for parts in () if self._failure else self._unsent:
-            self._core.submit(self._group, parts)
+            self._requests.node.submit(self._group, parts)
         self._unsent.clear()
 
     def _collect(self, _task: Task, number: int) -> Script:
@@ -84,8 +83,3 @@ class Replies:
         if self._failure:
             raise UnansweredError(self._failure)
         return self._replies
-
-
-async def await_disk_read(core: NodeCore) -> None:
-    """Wait until a read that has raised `ReadPending` may succeed."""
-    await run_script(core, Task.wait, core.frontend.context.requests.readable)

@@ -22,12 +22,12 @@ from node.broker.queues.dedup_summary import IDS_MAX, IDS_WITH_WINDOW_MAX
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM, selected_members
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
+from node.management.view.node import NodeView
 from node.system.cooperative import clear_cooperatively, yield_if_due
 
 DORMANT_ARGUMENT_TEXT: Final = (
@@ -100,14 +100,14 @@ _Finding = tuple[Effect, str]
 
 
 async def find_consequences(
-    core: NodeCore, stats: ClusterStats | None, proposal: ProposedChanges
+    view: NodeView, stats: ClusterStats | None, proposal: ProposedChanges
 ) -> list[Consequence]:
     """It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages."""
     found: list[Consequence] = []
     changed: list[tuple[QueueRecord, QueueRecord]] = []
-    async for before, after in _before_after_pairs(core.metadata, proposal):
+    async for before, after in _before_after_pairs(view.metadata, proposal):
         if before.policy is not after.policy:
-            found += _to_consequences(before, after, _federation_findings(core.metadata, before, after))
+            found += _to_consequences(before, after, _federation_findings(view.metadata, before, after))
         if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
             if before.effective_arguments != after.effective_arguments:
                 changed.append((before, after))
@@ -116,7 +116,7 @@ async def find_consequences(
     reader = None if stats is None else await read_queues(stats, [before for before, _ in changed])
     for before, after in changed:
         held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
-        found += _to_consequences(before, after, _queue_findings(core, before, after, held))
+        found += _to_consequences(before, after, _queue_findings(view, before, after, held))
         await yield_if_due()
     await clear_cooperatively(changed)
     return found
@@ -200,12 +200,12 @@ def federation_end_text(upstreams: Iterable[str], *, has_buffer: bool) -> str:
 
 
 def _queue_findings(
-    core: NodeCore, before: QueueRecord, after: QueueRecord, held: QueueStats | None
+    view: NodeView, before: QueueRecord, after: QueueRecord, held: QueueStats | None
 ) -> Iterator[_Finding]:
     """`held`: None if that is not known."""
     old, new = before.settings, after.settings
     exchange = new.dead_letter_exchange
-    has_target = exchange is not None and core.metadata.topology.exchange(after.vhost, exchange) is not None
+    has_target = exchange is not None and view.metadata.topology.exchange(after.vhost, exchange) is not None
     fate = "dead-lettered" if has_target else "dropped"
     for text in chain(
         _length_warnings(old, new, held, fate),
@@ -214,7 +214,7 @@ def _queue_findings(
     ):
         yield Effect.DROPS_MESSAGES, text
     if not before.exclusive:
-        outlasts = core.has_version(before.group, Capability.LASTING_HISTORY)
+        outlasts = view.has_version(before.group, Capability.LASTING_HISTORY)
         yield from _retention_findings(old, new, held, outlasts=outlasts)
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"

@@ -1,10 +1,9 @@
 """The disk space of each node's stores, and the request to give the unused part back to the file system."""
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from cluster.roster import node_name_of
 from cluster.types import Query
 from node.management.processes import by_node
 from node.management.queries import Queries, read_row
@@ -41,11 +40,9 @@ def answer_disk_use(space: DiskSpace, writer: Writer, query: DiskUse) -> list[St
     return [StoreSpace(*sizes, state, shrinker.error)]
 
 
-async def ask_disks(
-    queries: Queries, names: Mapping[int, str], nodes: Collection[str], query: DiskUse
-) -> list[dict[str, Any]]:
-    """A row for each of `nodes`, or for all if there are none. `names` has the processes."""
-    asked = {member: name for member, name in names.items() if not nodes or node_name_of(name) in nodes}
+async def ask_disks(queries: Queries, nodes: Collection[str], query: DiskUse) -> list[dict[str, Any]]:
+    """A row for each of `nodes`, or for all if there are none."""
+    asked = queries.processes_of(nodes)
     answers = await asyncio.gather(*[queries.ask(member, query) for member in asked])
     spaces = [(name, _read(name, rows)) for name, rows in zip(asked.values(), answers, strict=True)]
     return [

@@ -1,7 +1,7 @@
 """Links, for the HTTP API and the definitions: their rows in the whole cluster, and the commands of a caller."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -12,7 +12,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.links.catalog import LinkId
 from node.links.federation.permissions import check_upstream_access
 from node.links.federation.upstreams import UPSTREAM_SET, selected_members
@@ -20,9 +19,9 @@ from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.links.link import STOP_TIMEOUT_MS
 from node.links.manager import TICK_MS, LinkManager
 from node.links.permissions import UNCHECKED_CREATOR_REFUSAL, check_creator, is_unchecked
-from node.management.awaiting import run_script
 from node.management.interfaces import Caller, Command
 from node.management.queries import LATE_PEER_TIMEOUT_S, Queries
+from node.management.view.node import NodeView
 from node.system.cooperative import map_cooperatively
 
 STOP_S_MAX: Final = (STOP_TIMEOUT_MS + 4 * TICK_MS) / 1000
@@ -53,11 +52,11 @@ async def await_stopped(queries: Queries, index: int) -> None:
 
 
 async def answer_links_behind(
-    core: NodeCore, links: LinkManager | None, query: LinksBehind
+    run_script: Callable[..., Awaitable[object]], links: LinkManager | None, query: LinksBehind
 ) -> AsyncIterator[list[bool]]:
     """An owner that is behind answers as soon as a link has stopped, or after `LONG_POLL_MS`."""
     if links is not None and links.is_behind(query.index):
-        await run_script(core, links.await_progress, query.index, LONG_POLL_MS)
+        await run_script(links.await_progress, query.index, LONG_POLL_MS)
         yield [True] if links.is_behind(query.index) else []
 
 
@@ -80,8 +79,8 @@ def check_link_parameter(names: ParameterKey, value: Any) -> None:
 class LinkChanges:
     """Builds the commands of one caller. Without one, they are for the node's definitions file."""
 
-    def __init__(self, core: NodeCore, caller: Caller | None) -> None:
-        self._core = core
+    def __init__(self, view: NodeView, caller: Caller | None) -> None:
+        self._view = view
         self._is_administrator = caller is None or "administrator" in caller.tags
         permissions = LinkPermissions.ALL if self._is_administrator else LinkPermissions.NONE
         if caller is not None and caller.grant is None:
@@ -94,32 +93,31 @@ class LinkChanges:
         vhost, component, _ = names
         if component in KINDS:
             uris = KINDS[component].parse(vhost, value).uris
-            check_creator(self._core.metadata, self._creator, uris, is_administrator=self._is_administrator)
-            options = self._core.frontend.context.options
-            if not options.trusts_external_link_creators and is_unchecked(self._creator, uris):
+            check_creator(self._view.metadata, self._creator, uris, is_administrator=self._is_administrator)
+            if not self._view.options.trusts_external_link_creators and is_unchecked(self._creator, uris):
                 raise ValueError(UNCHECKED_CREATOR_REFUSAL)
         elif component == UPSTREAM_SET and not self._is_administrator:
             members = {each["upstream"] for each in value}
-            check_upstream_access(self._core.metadata, self._creator, vhost, members.__contains__)
+            check_upstream_access(self._view.metadata, self._creator, vhost, members.__contains__)
 
     def check_policy(self, vhost: str, definition: dict[str, Any]) -> None:
         """Raises ValueError if the caller may not use the upstreams that it selects."""
         if not self._is_administrator:
-            selected = partial(selected_members, self._core.metadata, vhost, definition)
-            check_upstream_access(self._core.metadata, self._creator, vhost, selected)
+            selected = partial(selected_members, self._view.metadata, vhost, definition)
+            check_upstream_access(self._view.metadata, self._creator, vhost, selected)
 
     def set(self, names: ParameterKey, value: Any, *, is_paused: bool = False) -> Command:
         """For any parameter that was checked. During an upgrade, one of links is only stored, as by the old release."""
         if names[1] == UPSTREAM_SET:
             return self.with_author(names, self.store(names, value))
-        if names[1] not in KINDS or not self._core.has_version(METADATA_GROUP, Capability.LINKS):
+        if names[1] not in KINDS or not self._view.has_version(METADATA_GROUP, Capability.LINKS):
             return self.store(names, value)
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
         return lambda request_id: command(request_id, *names, value)
 
     def with_author(self, names: ParameterKey, command: Command) -> Command:
         """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""
-        if not self._core.has_version(METADATA_GROUP, Capability.AUTHORS):
+        if not self._view.has_version(METADATA_GROUP, Capability.AUTHORS):
             return command
         author = (
             self._creator._replace(permissions=LinkPermissions.ALL)
@@ -133,11 +131,11 @@ class LinkChanges:
         return lambda request_id: changes.set_parameter(request_id, *names, value)
 
     def has_links(self, names: ParameterKey) -> bool:
-        return self._core.metadata.links.get(*names) is not None
+        return self._view.metadata.links.get(*names) is not None
 
     def control(self, names: ParameterKey, action: LinkAction) -> Command:
         command = partial(changes.control_link, action=action, key=self._new_key(), creator=self._creator)
         return lambda request_id: command(request_id, *names)
 
     def _new_key(self) -> int:
-        return int.from_bytes(self._core.random_bytes(8), "big") >> 1 or 1
+        return int.from_bytes(self._view.random_bytes(8), "big") >> 1 or 1

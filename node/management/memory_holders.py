@@ -8,9 +8,9 @@ from typing import Any, Final, NamedTuple
 
 from cluster.types import Query
 from node.control.memory_survey import Survey
-from node.core import NodeCore
 from node.management.alarms.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
+from node.management.view.node import NodeView
 from node.sizes import Holder
 from node.system import memory
 from node.system.cooperative import TIME_SLICE_S, yield_to_loop
@@ -156,15 +156,15 @@ class MemoryHolders:
         last: the newest survey that is complete.
     """
 
-    def __init__(self, core: NodeCore, *, root: object = None, program_bytes: int = 0) -> None:
-        self._core, self._root, self._program_bytes = core, root or core, program_bytes
+    def __init__(self, view: NodeView, *, root: object = None, program_bytes: int = 0) -> None:
+        self._view, self._root, self._program_bytes = view, root or view, program_bytes
         self._task: asyncio.Task[None] | None = None
         self._surveyed_at_s = self._survey_due_s = 0.0
         self.last: MemoryStatus | None = None
 
     def start(self) -> None:
         """Prepare for the first scrape. A node with many queues has more urgent work, and waits until it is asked."""
-        if self._core.metadata.topology.queue_count <= START_SURVEY_QUEUES_MAX:
+        if self._view.metadata.topology.queue_count <= START_SURVEY_QUEUES_MAX:
             self.refresh()
 
     def refresh(self) -> None:
@@ -250,19 +250,19 @@ class MemoryHolders:
         self._survey_due_s = time.monotonic() + max(SURVEY_PAUSE_S_MIN, SURVEY_PAUSE_FACTOR * work_s)
 
     def _survey_steps(self) -> Iterator[None]:
-        core = self._core
+        view = self._view
         used_bytes, freed_bytes = (
             memory.usage().resident,
             memory.free_object_bytes(),
         )  # before the survey adds its own
-        survey = Survey(self._root, core.frontend.sessions())
+        survey = Survey(self._root, view.clients.sessions())
         sizes = survey.sizes
-        sizes.add(Holder.OUTPUT, core.frontend.unread_bytes)  # the event loop has it
-        sizes.measure(Holder.QUEUES, *core.queues.values())  # no sample may leave one out
+        sizes.add(Holder.OUTPUT, view.clients.unread_bytes)  # the event loop has it
+        sizes.measure(Holder.QUEUES, *view.queues.values())  # no sample may leave one out
         yield from survey.steps()
         self._surveyed_at_s = time.monotonic()
         self.last = MemoryStatus(
-            process=core.node_name,
+            process=view.node_name,
             used_bytes=used_bytes,
             program_bytes=self._program_bytes,
             freed_bytes=freed_bytes,
@@ -278,7 +278,7 @@ class MemoryHolders:
 
     def _holder_usage(self, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> HolderUsage:
         name, advice = LABELS_AND_ADVICE[holder]
-        if (record := self._core.metadata.topology.queue_by_uid(uid)) is None:
+        if (record := self._view.metadata.topology.queue_by_uid(uid)) is None:
             return HolderUsage(holder, name, size_bytes, advice)
         return HolderUsage(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
 

@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
-from node.core import NodeCore
 from node.management.administration import Administration
 from node.management.interfaces import Metric
 from node.management.mqtt import queries
 from node.management.mqtt.metrics import metrics, overview
 from node.management.queries import Queries
+from node.management.view.node import NodeView
 
 
 class ProtocolStats(NamedTuple):
@@ -19,9 +19,9 @@ class ProtocolStats(NamedTuple):
         serve: connects its queries to their handlers, given the names of connections.
     """
 
-    metrics: Callable[[NodeCore], list[Metric]]
-    overview: Callable[[NodeCore, list[str]], dict[str, object]]
-    serve: Callable[[Queries, NodeCore, Administration, Callable[[int], str]], None]
+    metrics: Callable[[NodeView], list[Metric]]
+    overview: Callable[[NodeView, list[str]], dict[str, object]]
+    serve: Callable[[Queries, NodeView, Administration, Callable[[int], str]], None]
 
 
 PROTOCOL_STATS: Final = (ProtocolStats(metrics, overview, queries.register_queries),)

@@ -9,7 +9,7 @@ with `ask`, `ask_all` or `ask_siblings`. A long answer is awaited while its node
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster.roster import node_name_of
@@ -79,11 +79,14 @@ class Queries:
                 reported.rows.extend(rows)
         return reported
 
+    def processes_of(self, nodes: Collection[str] = ()) -> dict[int, str]:
+        """Their names by id. Without `nodes`, those of all."""
+        return {n: name for n, name in self._member_names.items() if not nodes or node_name_of(name) in nodes}
+
     async def ask_siblings(self, query: Query) -> dict[str, list[Any]]:
         """The rows of this node's other processes, by name."""
         own = node_name_of(self._member_names[self._node])
-        siblings = {node: name for node, name in self._member_names.items() if node_name_of(name) == own}
-        responses = await self._ask_peers(siblings, query)
+        responses = await self._ask_peers(self.processes_of([own]), query)
         return {name: rows for name, rows in responses.items() if rows is not None}
 
     async def answer_peer(self, request: bytes) -> AsyncIterator[bytes]:

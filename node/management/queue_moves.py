@@ -6,9 +6,10 @@ from typing import Any, Final
 
 from cluster.roster import node_name_of
 from cluster.types import Query
-from node.control.queue_moves.transfers import Activity, Transfer
-from node.core import NodeCore
+from node.control.queue_moves.transfers import Activity
 from node.management.queries import Queries
+from node.management.view.live import TransferState
+from node.management.view.node import NodeView
 
 Row = dict[str, Any]
 
@@ -41,16 +42,16 @@ class GivenUpMove(Query, about="given_up_move"):
     uid: int
 
 
-def register_queries(queries: Queries, core: NodeCore) -> None:
-    queries.serve(MoveProgress, lambda _query: _progress_rows(core))
-    queries.serve(GivenUpMove, lambda query: _given_up_rows(core, query.uid))
+def register_queries(queries: Queries, view: NodeView) -> None:
+    queries.serve(MoveProgress, lambda _query: _progress_rows(view))
+    queries.serve(GivenUpMove, lambda query: _given_up_rows(view, query.uid))
 
 
-async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) -> list[Row]:
+async def describe_moves(view: NodeView, queries: Queries, uids: Iterable[int]) -> list[Row]:
     """The moves that these queues have when it is called. Without any, it asks nobody."""
-    plans, topology = core.metadata.moves.plans, core.metadata.topology
+    plans, topology = view.metadata.moves.plans, view.metadata.topology
     moves = [(record, plans[uid]) for uid in uids if uid in plans and (record := topology.queue_by_uid(uid))]
-    leaders = sorted({core.host.handles[plan.source].leader for _, plan in moves} & core.names.keys())
+    leaders = sorted({view.cluster.groups[plan.source].leader for _, plan in moves} & view.names.keys())
     responses = await asyncio.gather(*[queries.ask(node, MoveProgress()) for node in leaders])
     by_plan = dict([row for rows in responses for row in rows or ()])
     answered = {node for node, rows in zip(leaders, responses, strict=True) if rows is not None}
@@ -62,7 +63,7 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
             "to_shard": plan.target,
             "reason": plan.reason.name.lower(),
             "since_ms": plan.since_ms,
-            **_waiting_row("" if core.host.handles[plan.source].leader in answered else NO_LEADER_REASON),
+            **_waiting_row("" if view.cluster.groups[plan.source].leader in answered else NO_LEADER_REASON),
             **by_plan.get(plan.id, {}),
         }
         for record, plan in moves
@@ -73,19 +74,19 @@ def _waiting_row(waits_for: str) -> Row:
     return {"state": "waiting", "percent": None, "copied_bytes": None, "waits_for": waits_for}
 
 
-def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
-    running = dict(core.loops.moves.transfers.running)
+def _progress_rows(view: NodeView) -> Iterator[tuple[int, Row]]:
+    running = dict(view.transfers())
     busy = {transfer.plan.source for transfer in running.values()}
-    for uid, plan in list(core.metadata.moves.plans.items()):
+    for uid, plan in list(view.metadata.moves.plans.items()):
         if uid in running and running[uid].plan.id == plan.id:
-            yield plan.id, progress_of(core, running[uid])
+            yield plan.id, progress_of(view, running[uid])
         elif plan.source in busy:
             yield plan.id, _waiting_row(QUEUED_REASON)
 
 
-def progress_of(core: NodeCore, transfer: Transfer) -> Row:
-    detector, target = core.host.health.detector, core.host.handles.get(transfer.plan.target)
-    down = sorted({node_name_of(core.names[node]) for node in detector.peers.keys() - set(detector.contacts)})
+def progress_of(view: NodeView, transfer: TransferState) -> Row:
+    target = view.cluster.groups.get(transfer.plan.target)
+    down = sorted({node_name_of(view.names[node]) for node in view.health.silent_peers()})
     waits_for = WAIT_REASONS[transfer.activity].format(
         down=", ".join(down), abort_cause=transfer.abort_cause, short=transfer.low_memory_node
     )
@@ -99,9 +100,9 @@ def progress_of(core: NodeCore, transfer: Transfer) -> Row:
     }
 
 
-def _given_up_rows(core: NodeCore, uid: int) -> list[Row]:
+def _given_up_rows(view: NodeView, uid: int) -> list[Row]:
     return [
         {"to_shard": plan.target, "since_ms": plan.since_ms, "cause": cause}
-        for each, plan, cause in core.loops.moves.transfers.given_up
+        for each, plan, cause in view.given_up_moves
         if each == uid
     ][-1:]

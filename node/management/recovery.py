@@ -1,12 +1,10 @@
 """Runs the procedures of cluster/recovery/ over the queries between nodes, and describes them for operators."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
-from cluster.membership.availability import Readiness
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery import participant
 from cluster.recovery.coordinator import Procedure
 from cluster.recovery.participant import RecoveryStep, Reply
 from cluster.recovery.plan import Plan, worst_losses
@@ -14,10 +12,10 @@ from cluster.recovery.survey import Loss
 from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP, Query
 from node.broker.metadata.records import RECOVERED_VHOST, MovePhase
-from node.control.recovery import repairs
-from node.core import NodeCore
+from node.management.actions import NodeActions
 from node.management.processes import by_node
 from node.management.queries import Queries
+from node.management.view.node import NodeView
 
 PROCEDURE_S_MAX = 40.0
 """Below the time for which the command waits for a response."""
@@ -38,15 +36,10 @@ class QueuesInGroups(Query, about="queues in"):
     groups: list[int]
 
 
-def register_queries(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
-    def take_step(step: RecoveryStep) -> list[Reply]:
-        reply = participant.run_step(core.survivor, step, repairs)
-        wake()
-        return [reply]
-
-    queries.serve(RecoveryStep, take_step)
-    queries.serve(RecoveryProgress, lambda _: [_progress(core)])
-    queries.serve(QueuesInGroups, lambda query: [{"queues": _queues_in_groups(core, set(query.groups))}])
+def register_queries(queries: Queries, view: NodeView, actions: NodeActions) -> None:
+    queries.serve(RecoveryStep, lambda step: [actions.take_recovery_step(step)])
+    queries.serve(RecoveryProgress, lambda _: [_progress(view)])
+    queries.serve(QueuesInGroups, lambda query: [{"queues": _queues_in_groups(view, set(query.groups))}])
 
 
 async def run(procedure: Procedure, queries: Queries) -> Plan:
@@ -67,35 +60,30 @@ async def run(procedure: Procedure, queries: Queries) -> Plan:
         ) from None
 
 
-def _progress(core: NodeCore) -> Reply:
+def _progress(view: NodeView) -> Reply:
     """`arrived`: the queues that have moved into an emptied shard since, with their messages."""
-    losses = _losses(core)
-    emptied = [shard for gid, shard in core.shards.items() if losses.get(gid) is Loss.ALL]
+    losses = view.cluster.recovery_losses()
+    emptied = [shard for gid, shard in view.shards.items() if losses.get(gid) is Loss.ALL]
     arrived = [uid for shard in emptied for uid, queue in shard.stored_queues().items() if queue.generation]
     return {
-        "node": core.node_id,
-        "waiting": _waiting_groups(core),
+        "node": view.node_id,
+        "waiting": _waiting_groups(view, losses),
         "losses": list(losses.items()),
         "arrived": arrived,
     }
 
 
-def _waiting_groups(core: NodeCore) -> list[int]:
+def _waiting_groups(view: NodeView, losses: Collection[int]) -> list[int]:
     """The groups that this node does not serve yet, or whose queues are not adopted or created again yet."""
-    host, metadata = core.host, core.metadata
-    waiting = set(host.health.leases.lapsed)
-    losses = _losses(core)
-    for gid, shard in core.shards.items():
+    metadata, waiting = view.metadata, view.health.unserved_groups()
+    for gid, shard in view.shards.items():
         wanted, present = metadata.topology.uids_in(gid), shard.queue_uids()
         if any(uid in metadata.uid_gaps for uid in present - wanted) or (gid in losses and wanted - present):
             waiting.add(gid)
-    is_committed = host.groups[METADATA_GROUP].register.revision >= host.roster.revision
-    if not is_committed or host.health.availability.readiness is not Readiness.SERVING:
-        waiting.add(METADATA_GROUP)
     return sorted(waiting)
 
 
-def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str, Any]:
+def describe_plan(view: NodeView, plan: Plan, replies: list[Reply]) -> dict[str, Any]:
     """`replies`: to `QueuesInGroups` the groups with losses. Other nodes may know newer queues than this one."""
     names = {node: member.name for node, member in plan.roster.members.items()}
     return {
@@ -104,7 +92,7 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str,
         "survivors": plan.roster.node_names,
         "cancelled_drains": [
             names[node]
-            for node in core.host.roster.ids(State.LEAVING)
+            for node in view.cluster.roster.ids(State.LEAVING)
             if names.get(node) in plan.roster.node_names
         ],
         "is_begun": plan.is_begun,
@@ -114,19 +102,19 @@ def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str,
         ],
         "are_definitions_at_risk": METADATA_GROUP in plan.losses,
         "queues_at_risk": _describe_risks(
-            core, [queue for reply in replies for queue in reply["queues"]], plan.losses
+            view, [queue for reply in replies for queue in reply["queues"]], plan.losses
         ),
     }
 
 
-def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
+def describe_progress(view: NodeView, replies: list[Reply]) -> dict[str, Any]:
     """`replies`: to `RecoveryProgress`. Nodes that are joining are not waited for."""
-    roster, groups = core.host.roster, list(core.host.handles)
+    roster, groups = view.cluster.roster, list(view.cluster.groups)
     reported = [(gid, Loss(loss)) for reply in replies for gid, loss in reply.get("losses", ())]
     at_risk = worst_losses(reported)
     waiting = {reply["node"]: reply["waiting"] for reply in replies}
     arrived = [uid for reply in replies for uid in reply.get("arrived", ())]
-    recovered = core.metadata.topology.queues(RECOVERED_VHOST)
+    recovered = view.metadata.topology.queues(RECOVERED_VHOST)
     return {
         "generation": roster.generation,
         "group_count": len(groups),
@@ -139,19 +127,14 @@ def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
         "replicas": roster.replicas,
         "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),
         "are_definitions_at_risk": METADATA_GROUP in at_risk,
-        "queues_at_risk": _describe_risks(core, _queues_in_groups(core, at_risk), at_risk, arrived),
+        "queues_at_risk": _describe_risks(view, _queues_in_groups(view, at_risk), at_risk, arrived),
     }
 
 
-def _losses(core: NodeCore) -> dict[int, Loss]:
-    host = core.host
-    return worst_losses((gid, participant.loss_of(group, host.roster)) for gid, group in host.groups.items())
-
-
-def _queues_in_groups(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
+def _queues_in_groups(view: NodeView, groups: Collection[int]) -> list[QueueName]:
     """A queue in a cutover may have had messages in its target, because a recovery can lose or undo a switch."""
-    active, found = core.metadata.moves.active, []
-    for each in core.metadata.topology.queues():
+    active, found = view.metadata.moves.active, []
+    for each in view.metadata.topology.queues():
         shard = active[each.uid].target if each.uid in active and each.group not in groups else each.group
         if shard in groups:
             found.append((each.vhost, each.name, shard))
@@ -159,10 +142,10 @@ def _queues_in_groups(core: NodeCore, groups: Collection[int]) -> list[QueueName
 
 
 def _describe_risks(
-    core: NodeCore, queues: list[QueueName], losses: Mapping[int, Loss], arrived: Collection[int] = ()
+    view: NodeView, queues: list[QueueName], losses: Mapping[int, Loss], arrived: Collection[int] = ()
 ) -> list[dict[str, Any]]:
     """Until a move is settled, its source keeps what the queue had before."""
-    moves, find = core.metadata.moves, core.metadata.topology.queue_by_uid
+    moves, find = view.metadata.moves, view.metadata.topology.queue_by_uid
     in_source = [
         uid
         for uid, move in (moves.active | moves.unsettled).items()

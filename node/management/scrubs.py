@@ -2,10 +2,9 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from typing import Any, NamedTuple
 
-from cluster.roster import node_name_of
 from cluster.types import Query
 from node.management.alarms.finding import Finding
 from node.management.interfaces import Metric
@@ -94,11 +93,9 @@ async def ask_scrub(queries: Queries, member: int, name: str, query: Scrub) -> S
     return ScrubStatus(error=f"{name} {why}")
 
 
-async def ask_scrubs(
-    queries: Queries, names: Mapping[int, str], nodes: Collection[str], query: Scrub
-) -> list[dict[str, Any]]:
-    """A row for each of `nodes`, or for all if there are none. `names` has the processes."""
-    asked = {member: name for member, name in names.items() if not nodes or node_name_of(name) in nodes}
+async def ask_scrubs(queries: Queries, nodes: Collection[str], query: Scrub) -> list[dict[str, Any]]:
+    """A row for each of `nodes`, or for all if there are none."""
+    asked = queries.processes_of(nodes)
     answers = await asyncio.gather(*[ask_scrub(queries, *each, query) for each in asked.items()])
     grouped = by_node(list(zip(asked.values(), answers, strict=True)))
     return [fold_scrubs(processes).row(node) for node, processes in sorted(grouped.items())]

@@ -1,6 +1,5 @@
 """Connects the queries that need the whole node to their handlers. The status and the statistics serve their own."""
 
-from collections.abc import Callable
 from functools import partial
 
 from node.management import queue_moves, recovery, standbys
@@ -24,27 +23,24 @@ from node.management.stats.stream_clients import StreamClients, answer_stream_cl
 from node.management.tap_queries import ReadTap, answer_tap
 
 
-def serve_queries(
-    managed: ManagedNode, wake: Callable[[], None], holders: MemoryHolders | None = None
-) -> None:
-    """`wake` makes the driver take a turn."""
-    queries, core = managed.queries, managed.core
-    queries.serve(MessageSearch, partial(answer_search, core))
-    queries.serve(TranslateIds, partial(answer_translation, core))
-    queries.serve(ForwardingCounts, partial(answer_forwarding_counts, core))
-    queries.serve(ShardKeys, partial(answer_keys, core))
-    queries.serve(AuditPages, partial(answer_pages, core, managed.changes))
-    queries.serve(FindMessage, partial(answer_find, core))
-    queries.serve(RecentLosses, partial(answer_losses, core))
-    queries.serve(ReadTap, partial(answer_tap, core))
+def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) -> None:
+    queries, view, actions = managed.queries, managed.view, managed.actions
+    queries.serve(MessageSearch, partial(answer_search, view))
+    queries.serve(TranslateIds, partial(answer_translation, view))
+    queries.serve(ForwardingCounts, partial(answer_forwarding_counts, view))
+    queries.serve(ShardKeys, partial(answer_keys, view))
+    queries.serve(AuditPages, partial(answer_pages, view, managed.changes))
+    queries.serve(FindMessage, partial(answer_find, view, actions))
+    queries.serve(RecentLosses, partial(answer_losses, view))
+    queries.serve(ReadTap, partial(answer_tap, view.node_name, actions))
     queries.serve(StreamClients, partial(answer_stream_clients, managed.stats.local))
     queries.serve(Scrape, ScrapeHandlers(managed.status, managed).answer)
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())
-    queries.serve(LinksBehind, partial(answer_links_behind, core, links))
-    queue_moves.register_queries(queries, core)
-    recovery.register_queries(queries, core, wake)
-    standbys.register_queries(queries, core)
+    queries.serve(LinksBehind, partial(answer_links_behind, managed.changes.run, links))
+    queue_moves.register_queries(queries, view)
+    recovery.register_queries(queries, view, actions)
+    standbys.register_queries(queries, view, actions)
     for protocol in PROTOCOL_STATS:
-        protocol.serve(queries, core, managed.changes, managed.stats.local.name_of)
-    queries.serve(MemoryUse, (holders or MemoryHolders(core)).answer)
+        protocol.serve(queries, view, managed.changes, managed.stats.local.name_of)
+    queries.serve(MemoryUse, (holders or MemoryHolders(view)).answer)

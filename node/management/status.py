@@ -2,27 +2,24 @@
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import asdict, replace
 from itertools import chain
 from typing import Any, Protocol
 
 import node
 from cluster.replication.checksums import Divergence
-from cluster.replication.group import Group, Handle
 from cluster.replication.histogram import Histogram
 from cluster.roster import State, node_name_of
-from cluster.types import METADATA_GROUP, Query, transient_owner_of
+from cluster.types import Query, transient_owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
 from node.broker.version import Capability
 from node.config.settings import Config
-from node.core import NodeCore
 from node.management.alarms.context import AlarmContext, ConditionStartTimes
 from node.management.alarms.replicas import describe_divergence
 from node.management.alarms.table import LocalAlarm, poll_alarms
-from node.management.health import ClusterHealth
 from node.management.interfaces import (
     AlarmStatus,
     HistogramMetric,
@@ -30,14 +27,11 @@ from node.management.interfaces import (
     MoveStatus,
     NodeStatus,
     QueueStatus,
-    ReplicaStatus,
-    ShardStatus,
     WarningStatus,
 )
 from node.management.members import Members
 from node.management.memory_holders import MemoryHolders, MemoryUse
-from node.management.metrics.core import CoreMetrics
-from node.management.processes import fold_replicas
+from node.management.metrics.core import SpanCounts, node_metrics
 from node.management.queries import read_row
 from node.management.queue_order import first_queues
 from node.management.scrubs import Scrub, ScrubStatus, fold_scrubs
@@ -45,6 +39,7 @@ from node.management.standbys import StandbyStatus, share_instants
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
+from node.management.view.node import NodeView
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK
 from node.system.cooperative import map_cooperatively
@@ -72,14 +67,13 @@ class CoreStatus:
     def __init__(
         self,
         config: Config,
-        core: NodeCore,
+        view: NodeView,
         login: Callable[[str, str, str], Awaitable[Identity | str]],
         stats: ClusterStats,
         *,
         siblings: OtherProcesses,
         local_alarms: Sequence[LocalAlarm],
         log_bytes: Callable[[int], int],
-        refusals: Callable[[], Mapping[int, str]],
         flushes_ms: Histogram,
         warnings: Callable[[], list[WarningStatus]] = list,
         reclaimable_bytes: Callable[[], int] = int,
@@ -90,55 +84,42 @@ class CoreStatus:
         """Args:
         login: authenticates a user; slow.
         log_bytes: of a group.
-        refusals: why a peer's link is rejected, by peer, phrased to follow the peer's name.
         flushes_ms: latency of syncing the WAL.
         """
         self._config = config
-        self._core = core
+        self._view, self._cluster = view, view.cluster
         self._login = login
         self._stats = stats
         self._siblings = siblings
         self._log_bytes = log_bytes
         self._reclaimable_bytes = reclaimable_bytes
         self._scrub_status = scrub
-        self._link_refusals = refusals
         self._warnings = warnings
-        self._memory_holders = holders or MemoryHolders(core)
-        self._metrics = CoreMetrics(core, flushes_ms)
-        self.spans = self._metrics.spans
+        self._memory_holders = holders or MemoryHolders(view)
+        self._flushes_ms = flushes_ms
+        self.spans = SpanCounts()
         self._started_s = time.monotonic()
-        self._member_names = core.names
-        self._members = Members(
-            core.host.directory,
-            core.host.membership,
-            core.host.health.detector,
-            core.host.receivers,
-            log_bytes=log_bytes,
-            queries=stats.queries,
-        )
-        self._health = ClusterHealth(
-            core.host.health, core.host.membership, core.host.handles, self._member_names, refusals
-        )
+        self._members = Members(view, log_bytes, stats.queries)
         self._local_alarms = local_alarms
-        self._onsets = ConditionStartTimes(core.host.clock)
-        self._standbys = StandbyStatus(config, core, cluster_id)
+        self._onsets = ConditionStartTimes(view.now_ms)
+        self._standbys = StandbyStatus(config, view, cluster_id)
         self.serving = False
         stats.queries.serve(
-            LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
+            LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in view.shards]
         )
 
     async def update_copied(self) -> None:
         await self._members.update_copied()
 
     async def full_status(self) -> NodeStatus:
-        relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
+        relayed = self._cluster.groups.keys() - self._cluster.replicas.keys()
         memory, of_siblings, sizes, scrubs, _, _ = await asyncio.gather(
             self._memory_holders.rows(),
             self._stats.queries.ask_siblings(MemoryUse()),
             self._stats.queries.ask_siblings(LogSizes(list(relayed))),
             self._stats.queries.ask_siblings(Scrub()),
             self.update_copied(),
-            share_instants(self._stats.queries, self._core),
+            share_instants(self._stats),
         )
         status, log_bytes = self.status(), dict(chain.from_iterable(sizes.values()))
         shards = [
@@ -155,64 +136,31 @@ class CoreStatus:
         )
 
     def status(self) -> NodeStatus:
-        core, (connections, channels) = self._core, self._siblings.clients()
+        view, (connections, channels) = self._view, self._siblings.clients()
+        uids_in = view.metadata.topology.uids_in
         return NodeStatus(
             node=node_name_of(self._config.name),
             pid=self._siblings.pid,
             cluster=self._config.cluster_name,
             version=node.__version__,
             is_ready=self.unready_reason() is None,
-            members=self._members.statuses(),
+            members=view.cluster.members(),
             shards=[
-                self._shard_status(group, len(core.metadata.topology.uids_in(gid)))
-                for gid, group in core.host.handles.items()
+                view.cluster.shard_status(gid, queues=len(uids_in(gid)), log_bytes=self._log_bytes)
+                for gid in view.cluster.groups
             ],
             alarms=self.alarms(),
-            queue_count=core.metadata.topology.queue_count,
-            connections=core.frontend.connection_count + connections,
-            channels=core.frontend.channel_count + channels,
+            queue_count=view.metadata.topology.queue_count,
+            connections=view.clients.connection_count + connections,
+            channels=view.clients.channel_count + channels,
             uptime_s=int(time.monotonic() - self._started_s),
-            failures_tolerated=core.host.health.availability.failures_tolerated(),
-            replicas=core.host.roster.replicas,
+            failures_tolerated=view.health.failures_tolerated(),
+            replicas=view.cluster.roster.replicas,
             moves=self._members.moves(),
-            last_backup_ms=last_backup_ms(core.metadata),
+            last_backup_ms=last_backup_ms(view.metadata),
             warnings=self._warnings(),
             standby=self._standbys.describe(),
         )
-
-    def _shard_status(self, handle: Handle, queues: int) -> ShardStatus:
-        return ShardStatus(
-            group=handle.id,
-            leader=node_name_of(self._member_names[handle.leader])
-            if handle.leader in self._member_names
-            else None,
-            term=handle.term,
-            commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
-            applied=handle.applied,
-            queues=queues,
-            log_bytes=self._log_bytes(handle.id) if handle.id in self._core.host.groups else 0,
-            replicas=fold_replicas(self._replicas(handle)),
-        )
-
-    def _replicas(self, handle: Handle) -> list[ReplicaStatus]:
-        configuration = handle.configuration
-        return [
-            self._replica_status(handle, member)
-            for member in sorted(configuration.voters + configuration.learners)
-        ]
-
-    def _replica_status(self, handle: Handle, member: int) -> ReplicaStatus:
-        name = self._member_names[member]
-        is_up = member == self._core.node_id or member in self._core.host.health.detector.contacts
-        if member == handle.leader:
-            return ReplicaStatus(name, "leader", 0, is_up)
-        lag, own = None, self._core.host.groups.get(handle.id)
-        if isinstance(handle, Group) and handle.raft.is_leader:
-            lag = max(0, handle.raft.last_index - handle.raft.progress[member].match_index)
-        elif member == self._core.node_id and own is not None:
-            lag = max(0, max(own.raft.commit, handle.applied) - own.applied)
-        is_voter = member in handle.configuration.voters
-        return ReplicaStatus(name, "voter" if is_voter else "learner", lag, is_up)
 
     def alarms(self) -> list[AlarmStatus]:
         return poll_alarms(self._alarm_context(self._members.moves()), self._local_alarms)
@@ -221,34 +169,22 @@ class CoreStatus:
         return describe_divergence(self._alarm_context(()), divergence).text.full
 
     def _alarm_context(self, moves: Sequence[MoveStatus]) -> AlarmContext:
-        core = self._core
-        return AlarmContext(core, self._health, self._standbys, self._onsets, moves, core.host.clock.now_ms)
+        view = self._view
+        return AlarmContext(view, view.health, self._standbys, self._onsets, moves, view.now_ms())
 
     def attention(self) -> dict[str, Any]:
         """This node's alarms, partitions and lagging replicas, for its row in `/api/nodes`."""
-        # The lag of an unreachable node is unknown.
-        up = [self._member_names[node] for node in self._core.host.health.detector.contacts]
-        behind = [
-            {"group": gid, "node": node_name_of(replica.node), "lag": replica.lag}
-            for gid, group in self._core.host.groups.items()
-            if group.raft.is_leader
-            for replica in self._replicas(group)
-            if replica.lag and replica.node in up
-        ]
+        behind, partitions = self._cluster.lagging_replicas(), self._view.health.partitions()
         alarms = [asdict(alarm) for alarm in self.alarms()]
-        row: dict[str, Any] = {"alarms": alarms, "behind": behind, "partitions": self._health.partitions()}
-        if self._state() is State.JOINING:
-            row["copied"] = self._members.copied()._asdict() | {"of": len(self._core.host.groups)}
-        return row | {"being_drained": self._state() is State.LEAVING}
-
-    def _state(self) -> State:
-        member = self._core.host.membership.member
-        return member.state if member is not None else State.LEAVING
+        row: dict[str, Any] = {"alarms": alarms, "behind": behind, "partitions": partitions}
+        if self._cluster.own_state() is State.JOINING:
+            row["copied"] = self._members.copied()._asdict() | {"of": len(self._cluster.replicas)}
+        return row | {"being_drained": self._cluster.own_state() is State.LEAVING}
 
     async def queues(
         self, start: int, count: int, vhosts: Collection[str] | None
     ) -> tuple[list[QueueStatus], int]:
-        metadata = self._core.metadata
+        metadata = self._view.metadata
         first, others = await first_queues(
             metadata, metadata.vhosts.names() if vhosts is None else vhosts, start + count
         )
@@ -260,49 +196,40 @@ class CoreStatus:
         return rows, len(first) + others
 
     def _queue(self, record: QueueRecord, queue_stats: QueueStats | None) -> QueueStatus:
-        owner = (
-            node_name_of(self._member_names[transient_owner_of(record.group)])
-            if transient_owner_of(record.group)
-            else None
-        )
+        member = transient_owner_of(record.group)
+        owner = node_name_of(self._view.names[member]) if member else None
         counts = (None, None, None, None, None) if queue_stats is None else queue_stats[:5]
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:
         """It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it."""
-        host, needed = self._core.host, Capability.PROCESSES
-        is_upgrading = host.groups[METADATA_GROUP].machine.version < needed and any(
-            not peer.up or peer.version < needed for peer in host.peers.values()
-        )
+        is_upgrading = self._cluster.awaits_upgrade_to(Capability.PROCESSES)
         return self.own_unready_reason() or (None if is_upgrading else self._siblings.unready_reason())
 
     def own_unready_reason(self) -> str | None:
         """Of this process alone."""
-        if self._state() is State.LEAVING:
+        if self._cluster.own_state() is State.LEAVING:
             return "is leaving the cluster"
-        if self._state() is State.JOINING:
-            copied, groups = self._members.copied(), len(self._core.host.groups)
+        if self._cluster.own_state() is State.JOINING:
+            copied, groups = self._members.copied(), len(self._cluster.replicas)
             return f"is joining the cluster: {copied.groups} of {groups} groups and {copied.bytes >> 20} MiB are copied"
-        if self._core.host.replicas.is_recovering:
+        if self._cluster.is_recovering():
             # A rolling restart must not go on to the next node while this one does not count for a quorum.
             return "is recovering lost data from its peers"
         if not self.serving:
             return "starting"
-        if (retirement := self._core.metadata.standbys.retirement) is not None:
+        if (retirement := self._view.metadata.standbys.retirement) is not None:
             return retirement.text
-        host, refusals = self._core.host, self._link_refusals()
-        if refusals and not host.health.availability.has_majority:
-            return "; ".join([f"node {self._member_names[node]} {why}" for node, why in refusals.items()])
-        return self._health.unready_reason()
+        return self._view.health.refused_reason() or self._view.health.unready_reason()
 
     def unstoppable_reason(self) -> str | None:
-        return self._health.unstoppable_reason()
+        return self._view.health.unstoppable_reason()
 
     def metrics(self) -> list[Metric | HistogramMetric]:
         text = "Unused space that `warren disks shrink` would give back to the file system."
         reclaimable = Metric.gauge("store_reclaimable_bytes", text, self._reclaimable_bytes())
         return [
-            *self._metrics.collect(),
+            *node_metrics(self._view, self._flushes_ms, self.spans),
             self._memory_holders.metric(),
             reclaimable,
             *self._scrub_status().metrics(),

@@ -8,8 +8,8 @@ from typing import Any, Final
 from cluster.types import Query
 from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.topics.names import matches, topic_of
-from node.core import NodeCore
 from node.errors import ResourceError
+from node.management.actions import NodeActions
 from node.session.monitoring.taps import Target
 
 CACHED_KEYS_MAX: Final = 256
@@ -31,12 +31,11 @@ class ReadTap(Query, about="tap"):
     is_topic: bool
 
 
-def answer_tap(core: NodeCore, query: ReadTap) -> Iterator[Any]:
-    name = core.names[core.node_id]
+def answer_tap(name: str, actions: NodeActions, query: ReadTap) -> Iterator[Any]:
     is_wanted = partial(_matches_topic, query.pattern) if query.is_topic else _key_matcher(query.pattern)
     target = Target(query.vhost, query.exchange, (query.pattern, query.is_topic), is_wanted)
     try:
-        copies, skipped, is_new = core.frontend.context.taps.read(query.user, query.tap_id, target)
+        copies, skipped, is_new = actions.read_tap(query.user, query.tap_id, target)
     except ResourceError as error:
         yield {"node": name, "refused": error.text}
         return

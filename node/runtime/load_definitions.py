@@ -27,6 +27,7 @@ from node.management.definitions.plan import ImportPlan
 from node.management.definitions.policies import LOADED_CHECKSUM_PARAMETER
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import Caller, UnansweredError
+from node.management.view.node import NodeView
 from node.system.cooperative import clear_cooperatively
 
 POLL_S = 0.2
@@ -155,7 +156,7 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
         name: each.copy() if isinstance(each, list) else each for name, each in file.definitions.items()
     }
     try:
-        return await Definitions(core).plan(sections)
+        return await Definitions(NodeView(core), core.place).plan(sections)
     except InvalidDefinitions as error:
         logger.error("definitions: %s is not imported: %s", file.path, error)  # noqa: TRY400 - the text says it all
         return None

@@ -14,6 +14,7 @@ from node.core import NodeCore
 from node.management.alarms.disk_advice import DiskAdvice
 from node.management.alarms.finding import Finding
 from node.management.memory_holders import MemoryHolders
+from node.management.view.node import NodeView
 from node.runtime.out_of_memory import OomRecovery
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
@@ -49,7 +50,7 @@ class ResourceAlarms:
         self._memory_reports = core.memory_reports
         self._memory_reports.cache_limits.append(store.limit_cache)
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
-        self._disk_advice = DiskAdvice(core)
+        self._disk_advice = DiskAdvice(NodeView(core))
         self._host = core.host
         self._environment = store.environment
         self._writer = writer

@@ -4,6 +4,7 @@ from node.broker.metadata import changes
 from node.links.manager import LinkManager, ManagerOptions
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from tests.links.pair import Network
 
 NAMES = ("/", "shovel", "s")
@@ -40,11 +41,11 @@ class Site:
 
     def shovel(self, name="s", *, user="guest", is_paused=False, seconds=2, **keys):
         """The user None is the definitions file."""
-        links = LinkChanges(self.here.core, user and Caller(user, ()))
+        links = LinkChanges(NodeView(self.here.core), user and Caller(user, ()))
         self.submit(links.set(("/", "shovel", name), value_of(**keys), is_paused=is_paused)(0), seconds)
 
     def control(self, action):
-        self.submit(LinkChanges(self.here.core, Caller("guest", ())).control(NAMES, action)(0))
+        self.submit(LinkChanges(NodeView(self.here.core), Caller("guest", ())).control(NAMES, action)(0))
 
     def delete(self):
         self.submit(changes.clear_parameter(0, *NAMES))

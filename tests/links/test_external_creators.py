@@ -7,6 +7,7 @@ import pytest
 from node.links.permissions import UNCHECKED_CREATOR_REFUSAL
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant
 from tests.links.managed import LOCAL, NAMES, Site, value_of
@@ -17,7 +18,7 @@ OWN_LOGINS = value_of(src_uri="amqp://u:p@/", dest_uri="amqp://there")
 
 
 def changes_of(site, source="token"):
-    return LinkChanges(site.here.core, Caller("olga", TAGS, GRANTS[source]))
+    return LinkChanges(NodeView(site.here.core), Caller("olga", TAGS, GRANTS[source]))
 
 
 def restart_without_trust(site):

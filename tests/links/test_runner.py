@@ -11,6 +11,7 @@ from node.broker.metadata.records import LinkAction
 from node.config.settings import Config
 from node.management.alarms.links import STALLED_S_MAX
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.runtime import links
 from tests.links.pair import Network
 from tests.management.advice import advice_of
@@ -28,7 +29,7 @@ class Scene(Network):
         self.runner = links.LinkRunner(Config(), self.a.core, self.listener, lambda: None)
         self.runner.start()
         self.tickers += [self.runner]
-        self.changes = LinkChanges(self.a.core, None)
+        self.changes = LinkChanges(NodeView(self.a.core), None)
         value = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://b", "dest-queue": "out"}
         for name in names:
             self.submit(self.changes.set(("/", "shovel", name), value))

@@ -10,6 +10,7 @@ from cluster.types import GroupId
 from node.config.model import Config
 from node.config.settings import load
 from node.management.status import CoreStatus
+from node.management.view.node import NodeView
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.runtime.processes.siblings import Siblings
 from node.session.access.token_scopes import Identity
@@ -34,13 +35,12 @@ def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str], stats
     """The status of a node that serves."""
     status = CoreStatus(
         _config_of(node),
-        cluster.cores[node],
+        NodeView(cluster.cores[node], lambda: refusals),
         identify,
         stats or Mock(),
         siblings=Siblings(None),
         local_alarms=[],
         log_bytes=lambda _group: 0,
-        refusals=lambda: refusals,
         flushes_ms=Histogram(LATENCY_BUCKETS_MS),
     )
     status.serving = True

@@ -24,10 +24,10 @@ UNUSUAL = mention("queue", "shop/secret", vhost="shop", name="secret")
 
 
 def texts_about(vhost: str, name: str) -> list[Text]:
-    core = MagicMock()
-    core.metadata.topology.queue_by_uid.return_value = SimpleNamespace(vhost=vhost, name=name)
-    core.frontend.context.input_budget.budget.holders.__getitem__.return_value = (vhost, name, 0)
-    context = MagicMock(core=core)
+    view = MagicMock()
+    view.metadata.topology.queue_by_uid.return_value = SimpleNamespace(vhost=vhost, name=name)
+    view.largest_sender.return_value = (vhost, name)
+    context = MagicMock(view=view)
     context.onsets.keep.return_value = {1: 5, 2: 5}
     link = {"vhost": vhost, "name": name, "state": "down", "stalled_s": 9999, "reason": f"(404) {name}"}
     return [
@@ -37,7 +37,7 @@ def texts_about(vhost: str, name: str) -> list[Text]:
         replicas._diverged_queues(context, MagicMock(entities=[1, 2])),
         next(clients.check_partial_messages(context)).text,
         *(
-            DiskAdvice(core)._advise(kind._replace(measure=lambda *_: 1234), [(core, 1)] * 2)
+            DiskAdvice(view)._advise(kind._replace(measure=lambda *_: 1234), [(view, 1)] * 2)
             for kind in _KINDS
         ),
     ]

@@ -39,7 +39,7 @@ def api() -> ApiDriver:
 
 
 def surveyed(api: ApiDriver) -> dict[Holder, HolderUsage]:
-    holders = MemoryHolders(api.core)
+    holders = MemoryHolders(api.view)
     holders.present()
     return {each.holder: each for each in holders.last.holders}
 
@@ -59,7 +59,7 @@ def test_empty_queue_is_blamed_for_its_ids_until_they_are_dropped(api: ApiDriver
 
 
 def test_alarm_names_the_largest_holders_and_ends_with_their_advice(api: ApiDriver) -> None:
-    holders = MemoryHolders(api.core)
+    holders = MemoryHolders(api.view)
     assert holders.alarm("low").text.full.endswith(GENERAL_ADVICE)
     shares = [
         HolderUsage(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop them", "/", "jobs", 15 * MIB),
@@ -126,7 +126,7 @@ def test_each_holder_has_advice_that_the_manual_knows() -> None:
 
 
 def test_alarm_that_comes_again_keeps_a_recent_survey_but_no_old_one(api: ApiDriver, monkeypatch) -> None:
-    holders = MemoryHolders(api.core)
+    holders = MemoryHolders(api.view)
     holders.present()
     holders.restart()
     assert "still counting" not in holders.alarm("low").text.full

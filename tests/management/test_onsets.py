@@ -1,14 +1,13 @@
 """An alarm dates from the poll that first saw its condition, without a gap."""
 
 from types import SimpleNamespace
-from typing import Any, cast
 
 from node.management.alarms.context import ConditionStartTimes
 
 
 def test_condition_keeps_its_date_until_a_round_misses_it() -> None:
     clock = SimpleNamespace(now_ms=0)
-    onsets = ConditionStartTimes(cast("Any", clock))
+    onsets = ConditionStartTimes(lambda: clock.now_ms)
 
     def poll(*groups: int) -> list[int]:
         clock.now_ms += 10

@@ -12,6 +12,7 @@ from node.broker.metadata.records import LinkCreator, Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
 from node.broker.queues.replay.commands import Period, start_replay
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT
@@ -693,7 +694,7 @@ def _links() -> Iterator[Row]:
 
 
 def _set_link(scene: Scene, component: str, name: str, value: dict[str, Any]) -> None:
-    scene.change(LinkChanges(scene.core, GUEST).set(("/", component, name), value))
+    scene.change(LinkChanges(NodeView(scene.core), GUEST).set(("/", component, name), value))
 
 
 def _shovel(scene: Scene, **options: Any) -> Create:

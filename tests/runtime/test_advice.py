@@ -10,6 +10,7 @@ import pytest
 
 from node.config.settings import load
 from node.management.memory_holders import MemoryHolders
+from node.management.view.node import NodeView
 from node.net import acceptor
 from node.net.tls import ca
 from node.net.tls.contexts import TlsContexts
@@ -27,7 +28,7 @@ def test_memory_is_low() -> None:
     alarm = MemoryAlarm(48 * MIB, usage=lambda: Usage(usage().resident - before, 0, 0), reclaim=Reusable)
     # Not from malloc, which may take it from a gap in the heap, where freed pages stay resident.
     messages = mmap.mmap(-1, 96 * MIB, flags=mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
-    holders = MemoryHolders(Network().broker("a").core)
+    holders = MemoryHolders(NodeView(Network().broker("a").core))
     with advice_of("memory", lambda: (shortage := alarm.poll()) and holders.alarm(shortage)) as text:
         assert "consume or purge messages" in text
         messages.close()

@@ -24,6 +24,8 @@ from cluster.replication.envelope import Envelope
 from cluster.types import Query
 from node.control import recovery as broker
 from node.management import recovery
+from node.management.actions import NodeActions
+from node.management.view.node import NodeView
 from tests.amqp_client import Confirmed, Received
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
@@ -50,7 +52,10 @@ def ask_all(cluster: SimCluster, node: int, request: Query, skipped: Collection[
             continue
         if other == node or not (world.rules[node, other].cut or world.rules[other, node].cut):
             handlers: dict[type, Any] = {}
-            recovery.register_queries(Mock(serve=handlers.__setitem__), cluster.cores[other], lambda: None)
+            core = cluster.cores[other]
+            recovery.register_queries(
+                Mock(serve=handlers.__setitem__), NodeView(core), NodeActions(core, lambda: None)
+            )
             (reply,) = handlers[type(request)](type(request)(**json.loads(json.dumps(vars(request)))))
             replies.append(json.loads(json.dumps(reply)))
             world.wake(world.nodes[other])
@@ -81,7 +86,7 @@ def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
     """The plan as the operator gets it."""
     core, plan = cluster.cores[node], plan_at(cluster, node, *lost)
     replies = ask_all(cluster, node, recovery.QueuesInGroups(list(plan.losses)))
-    return recovery.describe_plan(core, plan, replies)
+    return recovery.describe_plan(NodeView(core), plan, replies)
 
 
 def carry_out(
@@ -99,7 +104,7 @@ def await_service(cluster: SimCluster, node: int) -> dict[str, Any]:
     for _ in range(ROUNDS_MAX):
         wait(cluster, 100)
         progress = recovery.describe_progress(
-            cluster.cores[node], ask_all(cluster, node, recovery.RecoveryProgress())
+            NodeView(cluster.cores[node]), ask_all(cluster, node, recovery.RecoveryProgress())
         )
         if not any(progress["waiting"].values()):
             return progress

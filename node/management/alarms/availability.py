@@ -28,9 +28,9 @@ _STALLS = {
 
 def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) -> Iterator[Finding]:
     for node, report in context.health.reports().items():
-        if cause not in report.health or is_own != (node == context.core.node_id):
+        if cause not in report.health or is_own != (node == context.view.node_id):
             continue
-        name, (fact, remedy) = context.core.names[node], _STALLS[cause]
+        name, (fact, remedy) = context.view.names[node], _STALLS[cause]
         # An alarm outlasts the figure by a moment, and then names the least that can have raised it.
         delay_ms = max(report.write_ms if cause is Health.SLOW_DISK else report.pause_ms, LATE_MS)
         fact = fact.format(name=f"this node ({name})" if is_own else name, delay=f"{delay_ms / 1000:.1f} s")
@@ -44,21 +44,21 @@ def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) 
 
 
 def check_readiness(readiness: Readiness, context: AlarmContext) -> Iterator[Finding]:
-    health, availability = context.health, context.core.host.health.availability
-    if availability.readiness is readiness and health.is_established and not health.is_isolated_by_stall:
+    health, (present, since_ms) = context.health, context.health.readiness()
+    if present is readiness and health.is_established and not health.is_isolated_by_stall:
         problem = f"this node {health.unready_reason()}; it disconnects its clients;"
         down = health.down() if readiness is Readiness.NO_MAJORITY else ()
-        yield Finding(problem, _readiness_remedy(context), availability.since_ms, down)
+        yield Finding(problem, _readiness_remedy(context), since_ms, down)
 
 
 def _readiness_remedy(context: AlarmContext) -> str:
     """What lets this node serve again. Peers that others still reach need no start."""
-    outage, monitor = context.health.outage(), context.core.host.health
+    outage = context.health.outage()
     if running := [node for node in context.health.unreachable() if node not in outage.down]:
         return f"repair its links to {context.health.join_names(running)}"
-    if not monitor.availability.has_majority and (remedy := outage.remedy()):
+    if not context.health.has_majority() and (remedy := outage.remedy()):
         return remedy
-    if Health.LOW_ON_DISK in monitor.shortage:
+    if Health.LOW_ON_DISK in context.health.own_shortage():
         return "make room on its disk"
     return "wait until it has caught up"
 
@@ -72,16 +72,14 @@ def check_partition(context: AlarmContext) -> Iterator[Finding]:
 
 def check_leaders(context: AlarmContext) -> Iterator[Finding]:
     """One finding for all groups that lack the same voters."""
-    host, health = context.core.host, context.health
+    health = context.health
     if not health.is_established or health.is_isolated_by_stall:
         return
-    contacts = host.health.detector.contacts
+    silent = health.silent_peers()
     by_absent: dict[str, list[int]] = {}
-    for gid, group in host.handles.items():
+    for gid, group in context.view.cluster.groups.items():
         if not group.leader and context.now_ms - context.onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
-            down = [
-                each for each in group.configuration.voters if each in host.peers and each not in contacts
-            ]
+            down = [each for each in group.configuration.voters if each in silent]
             by_absent.setdefault(context.list_nodes(down) or "none", []).append(gid)
     for absent, gids in by_absent.items():
         outage = health.outage()
@@ -94,10 +92,10 @@ def check_leaders(context: AlarmContext) -> Iterator[Finding]:
 
 
 def check_recovery(context: AlarmContext) -> Iterator[Finding]:
-    host = context.core.host
-    if context.health.is_established and host.replicas.is_recovering:  # a copy for a planned move is no alarm
-        recovering = sum(group.raft.recovering for group in host.groups.values())
-        problem = f"{recovering} of {len(host.groups)} groups are recovering lost data from the peers"
+    cluster = context.view.cluster
+    if context.health.is_established and cluster.is_recovering():
+        recovering = cluster.incomplete_replica_count()
+        problem = f"{recovering} of {len(cluster.replicas)} groups are recovering lost data from the peers"
         outage = context.health.outage()
         # After a start, it takes a moment to reach the peers that run.
         if outage.stopped and context.now_ms - context.onsets.note("healing") > LEADERLESS_MS_MAX:

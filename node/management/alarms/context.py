@@ -3,18 +3,17 @@
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
-from cluster.cluster_time import Clock
-from node.core import NodeCore
-from node.management.health import ClusterHealth
 from node.management.interfaces import MoveStatus
 from node.management.standbys import StandbyStatus
+from node.management.view.health import ClusterHealth
+from node.management.view.node import NodeView
 
 
 class ConditionStartTimes:
     """A condition dates from the first round that notes it, and ends with the first round that does not."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, now_ms: Callable[[], int]) -> None:
+        self._now_ms = now_ms
         self._previous_round: dict[Hashable, Any] = {}
         self._current_round: dict[Hashable, Any] = {}
 
@@ -23,7 +22,7 @@ class ConditionStartTimes:
 
     def note(self, *condition: Hashable) -> int:
         """Note that a condition holds. Returns since when, in milliseconds since the epoch."""
-        return int(self.keep(condition, lambda: self._clock.now_ms))
+        return int(self.keep(condition, self._now_ms))
 
     def keep(self, condition: Hashable, measure: Callable[[], Any]) -> Any:
         """Like `note`, but returns what was measured when the condition began."""
@@ -36,7 +35,7 @@ class ConditionStartTimes:
 class AlarmContext(NamedTuple):
     """The node, as one poll sees it."""
 
-    core: NodeCore
+    view: NodeView
     health: ClusterHealth
     standbys: StandbyStatus
     onsets: ConditionStartTimes
@@ -44,4 +43,4 @@ class AlarmContext(NamedTuple):
     now_ms: int
 
     def list_nodes(self, nodes: Iterable[int], separator: str = ", ") -> str:
-        return separator.join([self.core.names[node] for node in nodes])
+        return separator.join([self.view.names[node] for node in nodes])

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.levels import read_queue_counts
 from node.broker.queues.machine import QueueMachine
-from node.core import NodeCore
 from node.management.alarms.finding import Text, join_with_commas, mention
+from node.management.view.node import NodeView
 
 LISTED_QUEUES_MAX: Final = 3
 """Queues of each kind."""
@@ -48,15 +48,15 @@ _KINDS: Final = (
 
 
 class DiskAdvice:
-    def __init__(self, core: NodeCore) -> None:
-        self._core = core
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._text = Text()
         self._refresh_due_ms = 0
 
     def text(self) -> Text:
         """It continues the remedy of the disk alarm. Empty: this node stores no such messages."""
-        if (now_ms := self._core.host.clock.now_ms) >= self._refresh_due_ms:
-            machines = self._core.shards.values()
+        if (now_ms := self._view.now_ms()) >= self._refresh_due_ms:
+            machines = self._view.shards.values()
             queues = [
                 (each, uid)
                 for each in machines
@@ -73,7 +73,7 @@ class DiskAdvice:
         named = [
             _mention_command(kind.command, record) + f" ({amount:,} {kind.unit})"
             for amount, uid in heapq.nlargest(LISTED_QUEUES_MAX, found)
-            if (record := self._core.metadata.topology.queue_by_uid(uid)) is not None
+            if (record := self._view.metadata.topology.queue_by_uid(uid)) is not None
         ]
         others = f", and {len(found) - LISTED_QUEUES_MAX} more" if len(found) > LISTED_QUEUES_MAX else ""
         return f"; or {kind.title}: " + join_with_commas(named) + others if named else Text()

@@ -24,14 +24,14 @@ _MOVE_NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "reba
 
 def check_nodes_down(context: AlarmContext) -> Iterator[Finding]:
     """Without a majority, the alarm `no_majority` has the advice."""
-    host, health = context.core.host, context.health
+    health = context.health
     silent_ms = {
-        name: min([host.membership.lifecycle.silent_ms(each, context.now_ms) for each in processes])
+        name: min([health.silent_ms(each, context.now_ms) for each in processes])
         for name, processes in by_node((each.name, each.id) for each in _active_members(context)).items()
         if not any(map(health.is_starved, processes))
     }
     down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
-    if down and host.health.availability.has_majority:
+    if down and health.has_majority():
         outage = health.outage()
         state = "is down, but still a member" if len(down) == 1 else "are down, but still members"
         mark, remedy = (
@@ -57,10 +57,10 @@ def check_moves(context: AlarmContext) -> Iterator[Finding]:
 def check_queue_moves(context: AlarmContext) -> Iterator[Finding]:
     """Find the oldest stuck move of those that this node leads."""
     stuck = []
-    for transfer in context.core.loops.moves.transfers.running.values():
+    for transfer in context.view.transfers().values():
         if transfer.activity is Activity.AWAITS_GROUP:
             continue  # the copy of another queue may take hours, and has its own alarm
-        plan, waits_for = transfer.plan, progress_of(context.core, transfer)["waits_for"]
+        plan, waits_for = transfer.plan, progress_of(context.view, transfer)["waits_for"]
         since_ms = context.onsets.note("queue move", plan.id, transfer.sender.copied_bytes)
         if context.now_ms - since_ms > (MOVE_WAITING_MS_MAX if waits_for else MOVE_STALLED_MS_MAX):
             state = f"waits because {waits_for}" if waits_for else "makes no progress"
@@ -72,7 +72,7 @@ def check_queue_moves(context: AlarmContext) -> Iterator[Finding]:
 
 def check_replica_count(context: AlarmContext) -> Iterator[Finding]:
     """A cluster that was founded with fewer nodes than replicas is meant to be so. A move may be the remedy."""
-    roster = context.core.host.membership.roster
+    roster = context.view.cluster.roster
     nodes = len({each.profile.node_name for each in _active_members(context)})
     has_lost_nodes = any(each.departure is LeaveReason.LOST for each in roster.tombstones)
     is_unintended = has_lost_nodes or roster.replicas > roster.formation.replicas
@@ -85,7 +85,7 @@ def check_failure_domains(context: AlarmContext) -> Iterator[Finding]:
     """Find a host or zone whose failure would stop groups that could survive the failure of a node."""
     if context.moves:  # one may be the remedy
         return
-    members, placements = _active_members(context), context.core.host.membership.roster.placements
+    members, placements = _active_members(context), context.view.cluster.roster.placements
     for kind, count_min in DOMAINS_MIN.items():
         domains: dict[int, str] = {each.id: getattr(each.profile, kind) for each in members}
         if not all(domains.values()) or len(set(domains.values())) < count_min:
@@ -106,6 +106,4 @@ def check_failure_domains(context: AlarmContext) -> Iterator[Finding]:
 
 
 def _active_members(context: AlarmContext) -> list[Member]:
-    return [
-        each for each in context.core.host.membership.roster.members.values() if each.state is State.ACTIVE
-    ]
+    return [each for each in context.view.cluster.roster.members.values() if each.state is State.ACTIVE]

@@ -21,7 +21,7 @@ LOSS_ALARM_MS = 24 * 3600 * 1000
 
 
 def check_divergences(context: AlarmContext) -> list[Finding]:
-    return [describe_divergence(context, each) for each in context.core.host.consistency_check.divergences]
+    return [describe_divergence(context, each) for each in context.view.cluster.divergences()]
 
 
 def describe_divergence(context: AlarmContext, divergence: Divergence) -> Finding:
@@ -34,7 +34,7 @@ def describe_divergence(context: AlarmContext, divergence: Divergence) -> Findin
         return Finding(problem, f"{wrong} resyncs from the others{condition}", divergence.since_ms)
     problem += f"{' against '.join(sides)}; there is no majority that shows which is right:"
     remedy = "take a backup, and restore it into a new cluster"
-    if set(outage.down).intersection(context.core.host.handles[divergence.group].configuration.voters):
+    if set(outage.down).intersection(context.view.cluster.groups[divergence.group].configuration.voters):
         remedy = outage.remedy()
     elif divergence.entities and divergence.group != METADATA_GROUP:
         remedy = "consume what you need, then delete these queues and declare them again"
@@ -43,7 +43,7 @@ def describe_divergence(context: AlarmContext, divergence: Divergence) -> Findin
 
 def _diverged_queues(context: AlarmContext, divergence: Divergence) -> Text:
     """Name the queues that differ, as far as this node knows them."""
-    records = map(context.core.metadata.topology.queue_by_uid, divergence.entities)
+    records = map(context.view.metadata.topology.queue_by_uid, divergence.entities)
     known = [record for record in records if record is not None][:QUEUES_NAMED_MAX]
     named = [_mention_queue(record, "" if index else "queue ") for index, record in enumerate(known)]
     others = len(divergence.entities) - len(named)
@@ -51,7 +51,7 @@ def _diverged_queues(context: AlarmContext, divergence: Divergence) -> Text:
 
 
 def check_overdue_repairs(context: AlarmContext) -> Iterator[Finding]:
-    if overdue := list(context.core.host.repair.overdue()):
+    if overdue := list(context.view.cluster.overdue_repairs()):
         messages = _affected_queues(context, dict.fromkeys([(one.group, one.index) for one in overdue]))
         problem = "messages are corrupt on this node's disk, and consumers are blocked: " + messages + ";"
         remedy = _intact_copy_remedy(context, sorted({node for one in overdue for node in one.away}))
@@ -63,7 +63,7 @@ def _intact_copy_remedy(context: AlarmContext, unheard: Sequence[int]) -> str:
     if not unheard:
         return "no node has an intact copy, so they are dropped in a few seconds"
     outage, names = context.health.outage(), context.list_nodes(unheard)
-    if all(context.core.host.health.detector.reports_health(node, Health.RECOVERING) for node in unheard):
+    if all(context.health.has_reported(node, Health.RECOVERING) for node in unheard):
         # Their snapshots wait for these very messages.
         return (
             f"only the former data of {names} may have intact copies: put it back "
@@ -74,7 +74,7 @@ def _intact_copy_remedy(context: AlarmContext, unheard: Sequence[int]) -> str:
 
 
 def check_losses(context: AlarmContext) -> Iterator[Finding]:
-    losses = context.core.host.repair.lost.items()
+    losses = context.view.cluster.lost_entries().items()
     if lost := {entry: at_ms for entry, at_ms in losses if context.now_ms - at_ms < LOSS_ALARM_MS}:
         problem = "messages were dropped because no node has an intact copy: " + _affected_queues(
             context, lost
@@ -92,7 +92,7 @@ def _affected_queues(context: AlarmContext, entries: Collection[tuple[int, int]]
         return Text(f"{len({group for group, _ in entries})} groups are stalled")
     named = []
     for uid, count in list(counts.items())[:QUEUES_NAMED_MAX]:
-        record = context.core.metadata.topology.queue_by_uid(uid)
+        record = context.view.metadata.topology.queue_by_uid(uid)
         named.append(
             f"{count} of " + (f"queue {uid}" if record is None else _mention_queue(record, "queue "))
         )
@@ -101,7 +101,7 @@ def _affected_queues(context: AlarmContext, entries: Collection[tuple[int, int]]
 
 
 def _count_messages(context: AlarmContext, group: int, index: int) -> dict[int, int]:
-    machine = context.core.queues.get(group)
+    machine = context.view.queues.get(group)
     return machine.holding([index]) if machine is not None else {}
 
 
@@ -111,18 +111,18 @@ def _mention_queue(record: QueueRecord, noun: str) -> Text:
 
 
 def check_clock(context: AlarmContext) -> Iterator[Finding]:
-    clock = context.core.host.clock
-    is_lasting = clock.now_ms - clock.ahead_since_ms > SKEW_DURATION_MS_MAX
-    if abs(clock.ahead_ms) > SKEW_TOLERANCE_MS and is_lasting and _has_fresh_clocks(context):
-        skew = f"{abs(clock.ahead_ms) // 1000} s {'ahead of' if clock.ahead_ms > 0 else 'behind'}"
+    ahead_ms, since_ms = context.health.clock_skew()
+    is_lasting = context.now_ms - since_ms > SKEW_DURATION_MS_MAX
+    if abs(ahead_ms) > SKEW_TOLERANCE_MS and is_lasting and _has_fresh_clocks(context):
+        skew = f"{abs(ahead_ms) // 1000} s {'ahead of' if ahead_ms > 0 else 'behind'}"
         problem = f"the clock of this node is {skew} the other nodes' clocks, which the cluster follows:"
-        yield Finding(problem, "correct it, then restart this node", clock.ahead_since_ms)
+        yield Finding(problem, "correct it, then restart this node", since_ms)
 
 
 def check_log_times(context: AlarmContext) -> Iterator[Finding]:
-    host = context.core.host
-    led = [gid for gid, group in host.groups.items() if group.leads] if _has_fresh_clocks(context) else []
-    leads = {gid: host.directory.log_time(gid) - host.clock.ts for gid in led}
+    view, replicas = context.view, context.view.cluster.replicas
+    led = [gid for gid, group in replicas.items() if group.leads] if _has_fresh_clocks(context) else []
+    leads = {gid: view.log_time(gid) - view.wall_ms() for gid in led}
     ahead = ", ".join([str(gid) for gid, lead_ms in leads.items() if lead_ms > SKEW_TOLERANCE_MS])
     if ahead and context.now_ms - context.onsets.note("time") > SKEW_DURATION_MS_MAX:
         yield Finding(
@@ -133,4 +133,4 @@ def check_log_times(context: AlarmContext) -> Iterator[Finding]:
 
 def _has_fresh_clocks(context: AlarmContext) -> bool:
     """After a stall, the clocks that a node reads are old."""
-    return not context.health.was_recently_stalled(context.core.node_id)
+    return not context.health.was_recently_stalled(context.view.node_id)

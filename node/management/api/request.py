@@ -17,9 +17,9 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Behaviour
 from node.connection.lifecycle import Login
-from node.core import NodeCore
 from node.limits import REQUEST_TIMEOUT_MS
 from node.links.manager import LinkManager
+from node.management.actions import NodeActions
 from node.management.administration import Administration
 from node.management.api import errors
 from node.management.api.binding_keys import KeyStyle
@@ -31,8 +31,9 @@ from node.management.backups import Backups
 from node.management.interfaces import Caller, Command, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
+from node.management.view.node import NodeView
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.session.access.access_control import access_error, permission_error
+from node.session.access.access_control import DetachedPrincipal, access_error, permission_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity
 
@@ -75,8 +76,7 @@ class ManagedNode:
     """The parts of a node that resources use.
 
     Args:
-        changes: submits commands to the Raft groups.
-        names: of all nodes, by id.
+        changes, actions: the only ways to change the cluster, and this node.
         accept: creates the node's side of a new client connection; see `Listener.accept`.
         stats: the combined statistics of all nodes.
         expiries: this node's TLS certificate files, each with its expiry.
@@ -85,10 +85,10 @@ class ManagedNode:
         trusts_loopback: the setting `trust_loopback`.
     """
 
-    core: NodeCore
+    view: NodeView
     status: StatusSource
     changes: Administration
-    names: Mapping[int, str]
+    actions: NodeActions
     accept: Callable[..., asyncio.Protocol]
     ports: Sequence[OpenPort]
     queries: Queries
@@ -135,8 +135,12 @@ class ApiRequest:
         return Identity(self.caller.name, self.caller.grant)
 
     @property
+    def view(self) -> NodeView:
+        return self.node.view
+
+    @property
     def metadata(self) -> MetadataMachine:
-        return self.node.core.metadata
+        return self.node.view.metadata
 
     @property
     def vhost(self) -> str:
@@ -144,11 +148,19 @@ class ApiRequest:
         vhost = self.path["vhost"]
         if not self.may_enter(vhost):
             raise errors.not_allowed("User not authorised to access virtual host")
-        if self.node.core.metadata.topology.exchange(vhost, "") is None:
+        if self.metadata.topology.exchange(vhost, "") is None:
             if self.method in ("PUT", "POST"):
                 raise errors.ApiError(404, "not_found", "vhost_not_found")
             raise errors.not_found()
         return vhost
+
+    def principal_in(self, vhost: str) -> DetachedPrincipal:
+        """The caller, as the checks of topic permissions take it."""
+        return DetachedPrincipal(self.view, self.caller.name, self.caller.grant, vhost, None)
+
+    def may(self, action: str, vhost: str, name: str, kind: str = "queue") -> bool:
+        """If a server decides the caller's permissions, call this through `decided`."""
+        return access_error(self.view, self.identity, vhost, action, kind=kind, name=name) is None
 
     def has_tag(self, tag: Tag) -> bool:
         return not tag.holders.isdisjoint(self.caller.tags)
@@ -174,11 +186,11 @@ class ApiRequest:
             return True
         if self.caller.grant is not None:
             return self.caller.grant.may_enter(vhost)
-        return self.node.core.metadata.accounts.permission(self.caller.name, vhost) is not None
+        return self.metadata.accounts.permission(self.caller.name, vhost) is not None
 
     def accessible_vhosts(self) -> list[str]:
         """The vhosts that the caller can access."""
-        return [vhost for vhost in self.node.core.metadata.vhosts.names() if self.may_enter(vhost)]
+        return [vhost for vhost in self.metadata.vhosts.names() if self.may_enter(vhost)]
 
     async def decided(self, check: Callable[[], T]) -> T:
         """The result of a check of the caller's permissions. It waits if a server decides them.
@@ -203,7 +215,7 @@ class ApiRequest:
         if isinstance(grant, RemoteGrant) and not await self.decided(partial(grant.may_enter, self.vhost)):
             raise vhost_access_error(self.vhost, identity.user)
         error_of = permission_error if as_subscriber else access_error
-        check = partial(error_of, self.node.core, identity, self.vhost, action, kind=kind, name=name)
+        check = partial(error_of, self.node.view, identity, self.vhost, action, kind=kind, name=name)
         if error := await self.decided(check):
             raise error
 
@@ -230,7 +242,7 @@ class ApiRequest:
         """An internal client in the vhost of the path, with the caller's permissions. It raises as `logged_in`."""
         node, login = self.node, Login("PLAIN", self.caller.name, self.password, self.vhost)
         node.changes.check_not_retired(self.caller._replace(is_refused_if_retired=True))
-        client = QueueClient(node.accept, self.host, node.amqp_options, node.core.now_ms())
+        client = QueueClient(node.accept, self.host, node.amqp_options, node.view.now_ms())
         async with logged_in(client, login):
             yield client
             await client.log_out()

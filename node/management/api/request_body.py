@@ -102,10 +102,10 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         raise errors.ApiError(415, "bad_request", "the body must not be compressed")
     bytes_max = http.client_max_size
     values_max = VALUES_OF_ADMINISTRATOR_MAX if request.has_tag(Tag.ADMINISTRATOR) else VALUES_MAX
-    context, advice = request.node.core.frontend.context, ""
+    advice = ""
     if resource.is_bulk:
         # An export grows with what the cluster holds, and that grows with the memory of its nodes.
-        share_bytes = context.options.budget_bytes_max
+        share_bytes = request.view.options.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IMPORT_IN_PARTS_HINT
@@ -117,7 +117,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
     if user is None:
         raw = uploaded_file(http.headers.get("Content-Type", ""), raw)
     elif len(raw) > ONE_SHOT_BYTES_MAX:
-        bodies.weigh(http.content, user, raw, context.memory.own_room.free_bytes)
+        bodies.weigh(http.content, user, raw, request.view.free_memory_bytes())
     repeated: list[str] = []
     try:
         content = (

@@ -50,7 +50,6 @@ from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
 from node.session.access.remote_grant import UNANSWERED_SUFFIX
 from node.session.access.token_scopes import TryLater
-from node.session.faults import REQUEST
 from node.session.interfaces import NOT_LOOPBACK
 
 CHALLENGE_HEADERS: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
@@ -82,7 +81,7 @@ class Api:
         self._node = managed
         self._failed_logins = failed_logins
         self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
-        self._bodies = Bodies(managed.core.frontend.context.options.budget_bytes_max)
+        self._bodies = Bodies(managed.view.options.budget_bytes_max)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
@@ -92,7 +91,7 @@ class Api:
         except _CONNECTION_ERRORS:
             raise
         except Exception as error:  # noqa: BLE001 - the root of a request
-            return _refuse(http, self._node.core.frontend.context.faults.report(REQUEST, error))
+            return _refuse(http, self._node.actions.report_fault(error))
         finally:
             self._bodies.remove(http.content)
 
@@ -167,8 +166,8 @@ class Api:
 
     def _health(self) -> object:
         """The peers in reach, and the leader of each group."""
-        host = self._node.core.host
-        return set(host.health.detector.contacts), [handle.leader for handle in host.handles.values()]
+        view = self._node.view
+        return set(view.health.contacts()), [group.leader for group in view.cluster.groups.values()]
 
     async def _poll(
         self, http: web.Request, request: ApiRequest, paths: Sequence[str]

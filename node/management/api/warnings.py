@@ -19,14 +19,14 @@ logger = logging.getLogger(__name__)
 async def preview(request: ApiRequest, proposal: ProposedChanges) -> dict[str, Any]:
     """The response of a dry run."""
     await request.node.changes.read_barrier()
-    found = await find_consequences(request.node.core, request.node.stats, proposal)
+    found = await find_consequences(request.view, request.node.stats, proposal)
     return {"warnings": show_consequences(found)}
 
 
 @asynccontextmanager
 async def warn_of_consequences(request: ApiRequest, proposal: ProposedChanges) -> AsyncIterator[None]:
     """For the block that makes the change. If it succeeds, the response and the log name the consequences."""
-    found = await find_consequences(request.node.core, request.node.stats, proposal)
+    found = await find_consequences(request.view, request.node.stats, proposal)
     yield
     for line in add_warnings(request, found):
         logger.warning("a change by user %r: %s", request.caller.name, line)

@@ -1,11 +1,10 @@
 """The entry point: exports a cluster's definitions, and plans their import."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Any
 
 import node
-from node.core import NodeCore
 from node.management.definitions.accounts import (
     PermissionSection,
     TopicPermissionSection,
@@ -28,6 +27,7 @@ from node.management.definitions.warnings import find_warnings
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
 from node.management.stats.cluster import ClusterStats
+from node.management.view.node import NodeView
 from node.session.access.waiting_routes import check_imported_topic_exchange
 from node.system.cooperative import map_cooperatively
 
@@ -41,8 +41,15 @@ DELETE_PROTECTION_KEY = "protected_from_deletion"
 class Definitions:
     """`caller` becomes the creator of imported links; None: they come from the node's own file."""
 
-    def __init__(self, core: NodeCore, caller: Caller | None = None, *, pauses_links: bool = False) -> None:
-        self._core = core
+    def __init__(
+        self,
+        view: NodeView,
+        place: Callable[..., int],
+        caller: Caller | None = None,
+        *,
+        pauses_links: bool = False,
+    ) -> None:
+        self._view = view
         # In dependency order. Policies precede queues, so that a new queue is not reconfigured at once. Parameters
         # come last: they include the vhost limits, which must not block the file's own queues.
         self._sections: list[Section] = [
@@ -51,10 +58,10 @@ class Definitions:
             PermissionSection(),
             TopicPermissionSection(),
             PolicySection(),
-            ExchangeSection(partial(check_imported_topic_exchange, core)),
-            QueueSection(core.place),
+            ExchangeSection(partial(check_imported_topic_exchange, view)),
+            QueueSection(place),
             BindingSection(),
-            ParameterSection(LinkChanges(core, caller), pauses_links=pauses_links),
+            ParameterSection(LinkChanges(view, caller), pauses_links=pauses_links),
             GlobalParameterSection(),
         ]
 
@@ -70,8 +77,8 @@ class Definitions:
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
                 exported[section.name] = self._entities(section, vhost)
-        notes = await map_cooperatively(str, refused_by_rabbitmq(self._core.metadata, vhost))
-        notes += await ignored_by_rabbitmq(self._core.metadata, vhost)
+        notes = await map_cooperatively(str, refused_by_rabbitmq(self._view.metadata, vhost))
+        notes += await ignored_by_rabbitmq(self._view.metadata, vhost)
         if vhost is None:
             users = exported[UserSection.name] = await map_cooperatively(
                 lambda user: user, exported[UserSection.name]
@@ -84,7 +91,7 @@ class Definitions:
         return exported | {"notes": notes} if notes else exported
 
     def _entities(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
-        for entity in section.exported(self._core.metadata, vhost):
+        for entity in section.exported(self._view.metadata, vhost):
             if entity is not None and vhost is not None:
                 del entity["vhost"]
             yield entity and section.to_json(entity)
@@ -104,7 +111,7 @@ class Definitions:
                 exactly as it was, so it gives none.
             stats: see `find_consequences`.
         """
-        metadata, definitions = self._core.metadata, unnest(definitions, vhost)
+        metadata, definitions = self._view.metadata, unnest(definitions, vhost)
         if vhost is None:
             if owner is not None and definitions.get("product_name") != PRODUCT:
                 definitions = with_owner_permissions(definitions, owner, set(metadata.vhosts.names()))
@@ -114,7 +121,7 @@ class Definitions:
             }
         await keep_rules_of_source(metadata, definitions, vhost)
         plan = await make_plan(metadata, self._sections, definitions, vhost)
-        plan.warnings.extend(await find_warnings(self._core, stats, plan, definitions))
+        plan.warnings.extend(await find_warnings(self._view, stats, plan, definitions))
         return plan
 
 

@@ -5,7 +5,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, UNLIMITED_RETURNS, parse_boolean
-from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM_SET
 from node.management.consequences import (
     Consequence,
@@ -33,11 +32,12 @@ from node.management.definitions.rabbitmq_policies import (
 from node.management.definitions.section import Entity
 from node.management.definitions.topology import QueueSection
 from node.management.stats.cluster import ClusterStats
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 
 async def find_warnings(
-    core: NodeCore, stats: ClusterStats | None, plan: ImportPlan, header: Mapping[str, Any]
+    view: NodeView, stats: ClusterStats | None, plan: ImportPlan, header: Mapping[str, Any]
 ) -> list[Consequence]:
     """`header`: the fields of the file that describe its source. Without a product, it may be meant for RabbitMQ."""
     product, major = header.get("product_name"), major_of(header.get("rabbitmq_version"))
@@ -76,7 +76,7 @@ async def find_warnings(
             _quorum_defaults_warning(vhost, count, are_nacks_free=are_nacks_free)
             for vhost, count in quorum_queues.items()
         ]
-    return await find_consequences(core, stats, proposal) + found
+    return await find_consequences(view, stats, proposal) + found
 
 
 def _policy_of(step: ImportStep) -> Entity | None:

@@ -15,11 +15,10 @@ from node.broker.queues.state.books import (
     Exit,
     exit_name_of,
 )
-from node.control.exit_counts import ExitCounts
-from node.core import NodeCore
 from node.management.interfaces import Metric, samples_by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, series
+from node.management.view.node import NodeView
 from node.system.cooperative import map_cooperatively
 
 _DISCARD_REASONS: Final = (Exit.PURGED, Exit.REMOVED, Exit.DELETED, Exit.TRUNCATED, Exit.DUPLICATE)
@@ -52,10 +51,10 @@ _PER_REASON_METRICS: Final = (
 """A reason has no series until it has counted something."""
 
 
-def totals(exits: ExitCounts) -> Iterator[Metric]:
+def totals(view: NodeView) -> Iterator[Metric]:
     """Each reason has its series from the start, so that an alert sees the first loss."""
     dropped: Counter[int] = Counter()
-    for (reason, is_sent, _), count in exits.counts.items():
+    for (reason, is_sent, _), count in view.exit_counts.items():
         dropped[reason] += 0 if is_sent else count
     for name, text, reasons in (
         ("messages_lost", "Messages that were dropped unfinished and unasked", sorted(LOSS_EXITS)),
@@ -65,10 +64,10 @@ def totals(exits: ExitCounts) -> Iterator[Metric]:
         yield Metric.counter(name, f"{text}, in the queues that this node led then.", samples)
 
 
-def dead_lettered(exits: ExitCounts) -> Iterator[Metric]:
+def dead_lettered(view: NodeView) -> Iterator[Metric]:
     """As in RabbitMQ, the strategy is `disabled` for a queue without a dead letter exchange."""
     counts: Counter[tuple[Exit, str]] = Counter()
-    for (reason, is_sent, is_kept), count in exits.counts.items():
+    for (reason, is_sent, is_kept), count in view.exit_counts.items():
         death = Exit.MAXLEN if reason is Exit.REFUSED and is_sent else reason
         counts[death, _STRATEGIES[is_sent and 1 + is_kept]] += count
 
@@ -84,13 +83,13 @@ def dead_lettered(exits: ExitCounts) -> Iterator[Metric]:
     yield Metric.counter(
         "global_messages_dead_lettered_confirmed",
         "Dead letters of queues with the strategy at-least-once that their targets have taken.",
-        [(labels("at_least_once"), exits.counts.get((Exit.FORWARDED, False, True), 0))],
+        [(labels("at_least_once"), view.exit_counts.get((Exit.FORWARDED, False, True), 0))],
     )
 
 
-async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
+async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
     """These counters are replicated: the next leader goes on with them."""
-    rows = await queues.rows(core, selection, QueueMachine.books)
+    rows = await queues.rows(view, selection, QueueMachine.books)
     async for part in series("warren_", _QUEUE_COLUMNS, rows):
         yield part
     for name, text, accounts in _PER_REASON_METRICS:

@@ -1,16 +1,12 @@
 """Warren's metrics of a node: those of its status, memory, replication, protocols and latencies."""
 
-import sys
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from cluster.membership.moves import MoveKind
-from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
+from cluster.replication.histogram import Histogram
 from cluster.roster import State
-from cluster.types import METADATA_GROUP
-from node.broker.queues.state.books import Exit
-from node.core import NodeCore
 from node.management.interfaces import (
     HistogramMetric,
     Metric,
@@ -20,6 +16,7 @@ from node.management.interfaces import (
     samples_by_label,
 )
 from node.management.protocol_stats import PROTOCOL_STATS
+from node.management.view.node import NodeView
 
 SITE_ROLES = ("primary", "standby", "retired")
 
@@ -32,70 +29,15 @@ class SpanCounts:
     dropped: int = 0
 
 
-class CoreMetrics:
-    def __init__(self, core: NodeCore, flushes_ms: Histogram) -> None:
-        self._core = core
-        self._flushes_ms = flushes_ms
-        self.spans = SpanCounts()
-        self._confirm_latencies, self._commit_latencies = _CumulativeHistogram(), _CumulativeHistogram()
-
-    def collect(self) -> list[Metric | HistogramMetric]:
-        core = self._core
-        of_protocols = [metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(core)]
-        return [
-            *_node(core),
-            *_replication_metrics(core),
-            *_relay_metrics(core),
-            *of_protocols,
-            *self._latencies(),
-            *self._span_firehose_metrics(),
-        ]
-
-    def _span_firehose_metrics(self) -> list[Metric]:
-        copies = self._core.frontend.context.firehose.sender.dropped
-        return [
-            Metric.counter(
-                "spans_exported", "Spans that the OpenTelemetry collector has taken.", self.spans.exported
-            ),
-            Metric.counter(
-                "spans_dropped", "Spans that it has refused, or not taken in time.", self.spans.dropped
-            ),
-            Metric.counter(
-                "firehose_dropped", "Copies of the firehose that were not made or not stored.", copies
-            ),
-        ]
-
-    def _latencies(self) -> list[HistogramMetric]:
-        host = self._core.host
-        confirms = self._confirm_latencies.sum(
-            [handle.answers.histogram for gid, handle in host.handles.items() if gid != METADATA_GROUP]
-        )
-        commits = self._commit_latencies.sum(
-            [group.latencies.commits.histogram for gid, group in host.groups.items() if gid != METADATA_GROUP]
-        )
-        histograms = (
-            ("confirm_seconds", "Latency from a publish on this node to its confirm.", confirms),
-            ("commit_seconds", "Latency from append to commit, in the shards that this node leads.", commits),
-            ("flush_seconds", "Latency of writing and syncing a WAL record.", self._flushes_ms),
-        )
-        return [HistogramMetric(*each, scale=0.001) for each in histograms]
-
-
-class _CumulativeHistogram:
-    """Sums the histograms of replicas and gateways, which come and go. If it fell, Prometheus would see a restart."""
-
-    def __init__(self) -> None:
-        self._retired_total = Histogram(LATENCY_BUCKETS_MS)
-        self._last_histograms: set[Histogram] = set()
-
-    def sum(self, histograms: list[Histogram]) -> Histogram:
-        for histogram in self._last_histograms.difference(histograms):
-            self._retired_total.join(histogram)
-        self._last_histograms = set(histograms)
-        total = Histogram(LATENCY_BUCKETS_MS)
-        for histogram in (self._retired_total, *histograms):
-            total.join(histogram)
-        return total
+def node_metrics(view: NodeView, flushes_ms: Histogram, spans: SpanCounts) -> list[Metric | HistogramMetric]:
+    return [
+        *view.metrics.of_parts(),
+        *[metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(view)],
+        *view.metrics.latencies(flushes_ms),
+        Metric.counter("spans_exported", "Spans that the OpenTelemetry collector has taken.", spans.exported),
+        Metric.counter("spans_dropped", "Spans that it has refused, or not taken in time.", spans.dropped),
+        view.metrics.of_firehose(),
+    ]
 
 
 def status_metrics(status: NodeStatus) -> list[Metric]:
@@ -212,121 +154,5 @@ def _standby_metrics(state: dict[str, Any]) -> list[Metric]:
             "site_role",
             "1 for the role of this node's cluster: primary, standby or retired.",
             samples_by_label("role", {role: int(role == state.get("role")) for role in SITE_ROLES}),
-        ),
-    ]
-
-
-def _node(core: NodeCore) -> list[Metric]:
-    return [
-        Metric.gauge(
-            "memory_blocks",
-            "Blocks allocated by Python; growth over hours indicates a leak.",
-            sys.getallocatedblocks(),
-        ),
-        Metric.gauge(
-            "unfinished_message_bytes",
-            "Size of the messages that are partially received from clients.",
-            core.frontend.partial_bytes,
-        ),
-        Metric.gauge(
-            "unread_bytes",
-            "Output buffered for clients, not counting connections with 64 KiB or less.",
-            core.frontend.unread_bytes,
-        ),
-        Metric.gauge(
-            "connections_waiting",
-            "Connections paused because partially received messages fill the input budget.",
-            core.frontend.waiting_count,
-        ),
-        Metric.counter(
-            "messages_overflowed",
-            "Oldest messages that full queues have dropped or dead-lettered, in the groups that this node led.",
-            core.exit_counts.of(Exit.MAXLEN),
-        ),
-        Metric.counter(
-            "clients_closed",
-            "Clients that this node closed, by cause: it was cut_off, or the others gave it up (session_expired).",
-            samples_by_label("cause", core.frontend.counters.forced_closes),
-        ),
-        Metric.counter(
-            "internal_errors",
-            "Bugs or damage that this node has contained, by the owner that ended: connection, link, request or node.",
-            samples_by_label("owner", core.frontend.context.faults.counts),
-        ),
-        Metric.counter(
-            "queue_moves",
-            "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
-            samples_by_label(
-                "outcome",
-                {
-                    "moved": core.loops.moves.coordinator.moved,
-                    "aborted": core.loops.moves.coordinator.aborted,
-                },
-            ),
-        ),
-        Metric.gauge(
-            "queues_moving",
-            "Queues of the cluster that are moving to another shard.",
-            len(core.metadata.moves.plans),
-        ),
-        Metric.counter(
-            "queue_move_sent_bytes",
-            "Data of moving queues that this node has sent.",
-            core.loops.moves.transfers.sent_bytes,
-        ),
-    ]
-
-
-def _replication_metrics(core: NodeCore) -> list[Metric]:
-    host, groups = core.host, core.host.groups
-    applied = samples_by_label(
-        "group", {gid: groups[gid].applied if gid in groups else 0 for gid in host.handles}
-    )
-    shards = [group for gid, group in groups.items() if gid != METADATA_GROUP]
-    return [
-        Metric.counter("entries_applied", "Log entries applied, by group; 0 without a replica.", applied),
-        Metric.gauge("shards", "Shards of the cluster.", host.roster.shard_count),
-        Metric.gauge("shards_held", "Shards of which this node has a replica.", len(shards)),
-        Metric.gauge("shards_led", "Shards that this node leads.", sum([group.leads for group in shards])),
-        Metric.counter(
-            "snapshots_installed", "Snapshots installed from other nodes.", host.replicas.installs
-        ),
-        Metric.counter("snapshot_received_bytes", "Snapshot data received.", host.receivers.received_bytes),
-        Metric.counter("snapshot_sent_bytes", "Snapshot data sent.", host.senders.sent_bytes),
-        Metric.counter(
-            "hollowing_read_bytes",
-            "Old log entries examined for dead messages.",
-            core.loops.hollower.read_bytes,
-        ),
-        Metric.counter(
-            "hollowing_freed_bytes",
-            "Dead messages taken out of old log entries.",
-            core.loops.hollower.freed_bytes,
-        ),
-    ]
-
-
-def _relay_metrics(core: NodeCore) -> list[Metric]:
-    relay = core.relay
-    return [
-        Metric.counter(
-            "relay_sent_bytes",
-            "Deliveries and replies sent to nodes without a replica.",
-            relay.frames.sent_bytes,
-        ),
-        Metric.counter(
-            "relay_received_bytes",
-            "Deliveries and replies received from other nodes' shards.",
-            relay.frames.received_bytes,
-        ),
-        Metric.counter(
-            "relay_fetches",
-            "Requests for messages that had not come with their deliveries.",
-            relay.fetch_count,
-        ),
-        Metric.gauge(
-            "relay_cache_bytes",
-            "Relayed messages that wait for this node's consumers.",
-            relay.cache.size_bytes,
         ),
     ]

@@ -5,13 +5,13 @@ from itertools import accumulate
 from typing import Final, NamedTuple
 
 from cluster.replication.histogram import Histogram
-from node.core import NodeCore
 from node.management.interfaces import HistogramMetric, Metric
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, series
 from node.management.stats.capacity import read_capacity
 from node.management.stats.deliveries import add_latencies, scan_consumers
 from node.management.stats.time_series import Samples
+from node.management.view.node import NodeView
 from node.session.monitoring.latencies import (
     AT_CONSUMER,
     BOUNDS_MS,
@@ -63,9 +63,9 @@ _CAPACITY_COLUMNS: Final = [
 ]
 
 
-async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
+async def totals(view: NodeView) -> list[Metric | HistogramMetric]:
     """They name no queue, because /metrics needs no login. The histograms leave out streams and limited queues."""
-    held = (await _unacked_by_queue(core)).values()
+    held = (await _unacked_by_queue(view)).values()
     total = _UnackedStats(
         sum([each.stuck for each in held]), max([each.oldest_ms for each in held], default=0)
     )
@@ -73,7 +73,7 @@ async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
         Metric.gauge(f"queues_{each.name}", each.help, each.read(total) or 0) for each in _GAUGES
     ]
     numbers: Sequence[int] = EMPTY_HISTOGRAMS
-    for of_vhost in list(core.frontend.context.counters.vhost_latencies.values()):
+    for of_vhost in list(view.clients.counters.vhost_latencies.values()):
         numbers = add_latencies([numbers, of_vhost.numbers])
         await yield_if_due()
     for name, text, at in _HISTOGRAMS:
@@ -83,9 +83,9 @@ async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
     return metrics
 
 
-async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
+async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
     """The series of each queue in `selection` that has had a delivery at this node, without buckets."""
-    held, rows = await _unacked_by_queue(core), await _latency_rows(core, selection)
+    held, rows = await _unacked_by_queue(view), await _latency_rows(view, selection)
     gauges = await map_cooperatively(lambda row: (row.labels, held.get(row.uid) or _UnackedStats()), rows)
     async for part in series("warren_queue_", _GAUGES, gauges):
         yield part
@@ -94,39 +94,39 @@ async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts
             yield part
 
 
-async def stuck_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
+async def stuck_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
     """Lets the alert name a queue. Other queues have no series, so that a scrape hardly grows."""
-    stuck = [(uid, held) for uid, held in (await _unacked_by_queue(core)).items() if held.stuck]
-    rows = await map_cooperatively(lambda each: (queues.labels_of(core, each[0], selection), each[1]), stuck)
+    stuck = [(uid, held) for uid, held in (await _unacked_by_queue(view)).items() if held.stuck]
+    rows = await map_cooperatively(lambda each: (queues.labels_of(view, each[0], selection), each[1]), stuck)
     async for part in series(
         "warren_queue_", [_STUCK_COLUMN], [(labels, held) for labels, held in rows if labels]
     ):
         yield part
 
 
-async def histograms(core: NodeCore, selection: queues.Selection) -> Parts:
+async def histograms(view: NodeView, selection: queues.Selection) -> Parts:
     """The times of the same queues with their buckets, which take most of a scrape and so are asked for by name."""
-    rows = await _latency_rows(core, selection)
+    rows = await _latency_rows(view, selection)
     for name, text, at in _HISTOGRAMS:
         async for part in _latency_series(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True):
             yield part
 
 
-def capacities(core: NodeCore, samples: Samples, prefix: str, selection: queues.Selection) -> Parts:
+def capacities(view: NodeView, samples: Samples, prefix: str, selection: queues.Selection) -> Parts:
     """Under RabbitMQ's names. These two come from the leader."""
     return queues.lines(
-        core, prefix, _CAPACITY_COLUMNS, selection, lambda *queue: (read_capacity(samples, *queue) or 0.0,)
+        view, prefix, _CAPACITY_COLUMNS, selection, lambda *queue: (read_capacity(samples, *queue) or 0.0,)
     )
 
 
-async def _latency_rows(core: NodeCore, selection: queues.Selection) -> list[_LatencyRow]:
+async def _latency_rows(view: NodeView, selection: queues.Selection) -> list[_LatencyRow]:
     rows: list[_LatencyRow] = []
 
     def note(queue: tuple[int, Latencies]) -> None:
-        if labels := queues.labels_of(core, queue[0], selection):
+        if labels := queues.labels_of(view, queue[0], selection):
             rows.append(_LatencyRow(labels, *queue))
 
-    await map_cooperatively(note, core.frontend.context.counters.queue_latencies.copy().items())
+    await map_cooperatively(note, dict(view.clients.counters.queue_latencies).items())
     return rows
 
 
@@ -147,10 +147,10 @@ async def _latency_series(
         yield "".join(await map_cooperatively(lines_of, rows[start : start + 50])).encode(errors="replace")
 
 
-async def _unacked_by_queue(core: NodeCore) -> dict[int, _UnackedStats]:
+async def _unacked_by_queue(view: NodeView) -> dict[int, _UnackedStats]:
     held: dict[int, _UnackedStats] = {}
-    for batch in scan_consumers(core, with_idle=False):
-        now_ms = core.frontend.context.stopwatch.now_ms()
+    for batch in scan_consumers(view, with_idle=False):
+        now_ms = view.stopwatch_ms()
         for _, consumer, state, _ in batch:
             stuck, oldest_ms = held.get(consumer.uid, (0, 0))
             age_ms = now_ms - (consumer.progress.held_since_ms or now_ms)

@@ -17,7 +17,6 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.regex.automaton import Automaton
 from node.errors import PreconditionFailed
 from node.management.api.request import ManagedNode
-from node.management.health import own_processes
 from node.management.interfaces import StatusSource
 from node.management.metrics import books, deliveries, fairness, links, queues, rabbitmq, streams
 from node.management.metrics.core import status_metrics
@@ -108,7 +107,7 @@ class ScrapeHandlers:
         wanted = Scrape(
             endpoint, None if vhosts is None else list(vhosts), list(families), READABLE_UIDS.get(), pattern
         )
-        if managed is None or len(own_processes(managed.core.host.membership)) < 2:
+        if managed is None or len(managed.view.health.own_processes()) < 2:
             return await _stream_response(request, self._scrape_process(wanted))
         own = b"".join([part async for part in self._scrape_process(wanted)]).decode()
         others = await managed.queries.ask_siblings(wanted)
@@ -140,28 +139,28 @@ class ScrapeHandlers:
         yield render("warren_", self._source.metrics())
         if managed is None:
             return
-        core, is_aggregated = managed.core, endpoint == "aggregated"
+        view, is_aggregated = managed.view, endpoint == "aggregated"
         yield render(PREFIX, rabbitmq.identity(status, endpoint))
         if managed.links is not None:
             yield render("warren_", links.totals(managed.links))
-        yield render("warren_", books.totals(core.exit_counts))
+        yield render("warren_", books.totals(view))
         led = await managed.stats.local.levels.of_led_groups()
-        yield render("warren_", await streams.totals(core, led))
-        yield render("warren_", await fairness.totals(core, led))
-        yield render("warren_", await deliveries.totals(core))
+        yield render("warren_", await streams.totals(view, led))
+        yield render("warren_", await fairness.totals(view, led))
+        yield render("warren_", await deliveries.totals(view))
         await yield_if_due()  # the next step reads /proc, which takes a while
-        yield render(PREFIX, rabbitmq.node_metrics(core, managed.stats.local.describe()))
+        yield render(PREFIX, rabbitmq.node_metrics(view, managed.stats.local.describe()))
         yield render("", rabbitmq.peer_metrics(status))
-        yield render(PREFIX, rabbitmq.queue_metrics(sum_groups(core, led), is_aggregated=is_aggregated))
+        yield render(PREFIX, rabbitmq.queue_metrics(sum_groups(view, led), is_aggregated=is_aggregated))
         if is_aggregated:
-            yield render(PREFIX, await rabbitmq.queue_sum_metrics(core, led))
+            yield render(PREFIX, await rabbitmq.queue_sum_metrics(view, led))
         else:
-            yield queues.lines(core, PREFIX, queues.RABBITMQ_COLUMNS, selection)
-            yield queues.size_and_age_series(core, PREFIX, selection)
-            yield queues.reader_lags(core, PREFIX, selection)
-            yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERY_COLUMNS), selection)
-            yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, selection)
-            yield deliveries.stuck_queue_series(core, selection)
+            yield queues.lines(view, PREFIX, queues.RABBITMQ_COLUMNS, selection)
+            yield queues.size_and_age_series(view, PREFIX, selection)
+            yield queues.reader_lags(view, PREFIX, selection)
+            yield queues.traffic(view, PREFIX, (queues.PUBLISHED, *queues.DELIVERY_COLUMNS), selection)
+            yield deliveries.capacities(view, managed.stats.local.samples, PREFIX, selection)
+            yield deliveries.stuck_queue_series(view, selection)
 
     async def _family_sections(
         self, families: Iterable[str], selection: queues.Selection
@@ -172,37 +171,37 @@ class ScrapeHandlers:
                 [each for family in families for each in queues.DETAILED_FAMILIES.get(family, ())]
             )
             yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
-            core, prefix = self._managed_node.core, f"{PREFIX}detailed_"
-            yield queues.lines(core, prefix, columns, selection)
+            view, prefix = self._managed_node.view, f"{PREFIX}detailed_"
+            yield queues.lines(view, prefix, columns, selection)
             if "queue_delivery_metrics" in families:
-                yield queues.traffic(core, prefix, queues.DELIVERY_COLUMNS, selection)
+                yield queues.traffic(view, prefix, queues.DELIVERY_COLUMNS, selection)
             if "queue_exchange_metrics" in families:
-                yield queues.traffic(core, prefix, [queues.PUBLISHED_DETAILED], selection)
+                yield queues.traffic(view, prefix, [queues.PUBLISHED_DETAILED], selection)
             if "stream_consumer_metrics" in families:
-                yield queues.reader_lags(core, prefix, selection)
+                yield queues.reader_lags(view, prefix, selection)
             if "queue_metrics" in families:
-                yield queues.size_and_age_series(core, prefix, selection)
-                yield deliveries.capacities(core, self._managed_node.stats.local.samples, prefix, selection)
+                yield queues.size_and_age_series(view, prefix, selection)
+                yield deliveries.capacities(view, self._managed_node.stats.local.samples, prefix, selection)
             if deliveries.LATENCY_FAMILY in families:
-                yield deliveries.histograms(core, selection)
+                yield deliveries.histograms(view, selection)
 
     async def _key_sections(self, uids: Sequence[int]) -> AsyncIterator[Parts]:
         if self._managed_node is not None:
-            yield fairness.per_key_series(self._managed_node.core, uids)
+            yield fairness.per_key_series(self._managed_node.view, uids)
 
     async def _queue_link_sections(self, selection: queues.Selection) -> AsyncIterator[Parts]:
         if self._managed_node is None:
             return
-        core, manager = self._managed_node.core, self._managed_node.links
-        yield queues.lines(core, "warren_", queues.WARREN_COLUMNS, selection)
-        yield books.per_queue_series(core, selection)
-        for section in await streams.per_stream_series(core, selection):
+        view, manager = self._managed_node.view, self._managed_node.links
+        yield queues.lines(view, "warren_", queues.WARREN_COLUMNS, selection)
+        yield books.per_queue_series(view, selection)
+        for section in await streams.per_stream_series(view, selection):
             yield section
-        yield queues.lines(core, "warren_", queues.HISTORY_COLUMNS, selection, QueueMachine.history_summary)
-        yield queues.lines(core, "warren_", queues.DEDUP_COLUMNS, selection, QueueMachine.dedup_ids)
-        yield queues.lines(core, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
-        yield fairness.per_queue_series(core, selection)
-        yield deliveries.per_queue_series(core, selection)
+        yield queues.lines(view, "warren_", queues.HISTORY_COLUMNS, selection, QueueMachine.history_summary)
+        yield queues.lines(view, "warren_", queues.DEDUP_COLUMNS, selection, QueueMachine.dedup_ids)
+        yield queues.lines(view, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
+        yield fairness.per_queue_series(view, selection)
+        yield deliveries.per_queue_series(view, selection)
         for section in [] if manager is None else links.per_link_series(manager, selection.vhosts):
             yield section
 

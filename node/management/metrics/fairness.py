@@ -9,7 +9,6 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.backlogs import KeyBacklog
 from node.broker.queues.ordering.summary import LIMIT_HOLD_REASONS, FairSummary
-from node.core import NodeCore
 from node.management.api.request import ApiRequest
 from node.management.interfaces import Metric
 from node.management.metrics import queues
@@ -17,7 +16,7 @@ from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.keys import MessageKey, read_backlogs, read_fairness, read_hold_reason
 from node.management.stats.shard_levels import GroupLevels
 from node.management.stats.totals import select_queues
-from node.session.access.access_control import access_error
+from node.management.view.node import NodeView
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
 KEYS_MAX: Final = 10
@@ -40,20 +39,20 @@ _KEY_COLUMNS: Final[tuple[Column[tuple[MessageKey, KeyBacklog]], ...]] = (
 )
 
 
-async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
+async def totals(view: NodeView, led: GroupLevels) -> list[Metric]:
     def count(queue: tuple[QueueMachine, int]) -> int:
         machine, uid = queue
-        return machine.counts(uid)[0] if read_hold_reason(core, machine, uid) in LIMIT_HOLD_REASONS else 0
+        return machine.counts(uid)[0] if read_hold_reason(view, machine, uid) in LIMIT_HOLD_REASONS else 0
 
-    waiting = select_queues(core, led, lambda levels: compress(levels.uids, levels.ready))
+    waiting = select_queues(view, led, lambda levels: compress(levels.uids, levels.ready))
     text = "Ready messages of the queues that a limit on deliveries holds back."
     return [Metric.gauge("queues_messages_limited", text, sum(await map_cooperatively(count, waiting)))]
 
 
-async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
-    async for part in queues.lines(core, "warren_", _QUEUE_COLUMNS, selection, read_fairness):
+async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
+    async for part in queues.lines(view, "warren_", _QUEUE_COLUMNS, selection, read_fairness):
         yield part
-    held = await queues.rows(core, selection, partial(read_hold_reason, core))
+    held = await queues.rows(view, selection, partial(read_hold_reason, view))
     async for part in _held_back_series("queue", "a fair or limited queue", held):
         yield part
 
@@ -62,11 +61,8 @@ async def readable_uids(request: ApiRequest) -> list[int]:
     """The fair queues whose messages, and so whose keys, the caller may read. Raises 503."""
 
     def may_read(record: QueueRecord) -> bool:
-        core, identity = request.node.core, request.identity
-        may_enter = identity.grant is None or identity.grant.may_enter(record.vhost)
-        return may_enter and not access_error(
-            core, identity, record.vhost, "read", kind="queue", name=record.name
-        )
+        may_enter = request.caller.grant is None or request.caller.grant.may_enter(record.vhost)
+        return may_enter and request.may("read", record.vhost, record.name)
 
     uids = []
     for vhost in await request.decided(request.accessible_vhosts):
@@ -78,13 +74,13 @@ async def readable_uids(request: ApiRequest) -> list[int]:
     return uids
 
 
-async def per_key_series(core: NodeCore, uids: Iterable[int]) -> Parts:
+async def per_key_series(view: NodeView, uids: Iterable[int]) -> Parts:
     """Two long keys may look the same. Only the larger is exported, because a series must be unique."""
     rows: dict[str, tuple[MessageKey, KeyBacklog]] = {}
-    for record in filter(None, map(core.metadata.topology.queue_by_uid, uids)):
-        if record.group in core.shards and core.leads(record.group):
-            labels = queues.labels_of(core, record.uid, queues.ALL_QUEUES)
-            async for each in read_backlogs(core, record.group, record.uid, KEYS_MAX):
+    for record in filter(None, map(view.metadata.topology.queue_by_uid, uids)):
+        if record.group in view.shards and view.leads(record.group):
+            labels = queues.labels_of(view, record.uid, queues.ALL_QUEUES)
+            async for each in read_backlogs(view, record.group, record.uid, KEYS_MAX):
                 if each is None:
                     yield b""
                 elif each[0].name is not None:

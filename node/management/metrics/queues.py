@@ -13,11 +13,11 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.summary import OrderSummary
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.automaton import Automaton
-from node.core import NodeCore
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.replicas import read_oldest_s
 from node.management.stats.streams import consumer_lag_max
-from node.management.stats.totals import led_queues
+from node.management.stats.totals import queues_in
+from node.management.view.node import NodeView
 from node.session.monitoring.counters import Traffic
 from node.system.cooperative import map_cooperatively
 
@@ -158,52 +158,51 @@ def _counts(machine: QueueMachine, uid: int) -> Counts:
 
 
 async def lines(
-    core: NodeCore,
+    view: NodeView,
     prefix: str,
     columns: Iterable[Column[Any]],
     selection: Selection = ALL_QUEUES,
     read: Callable[[QueueMachine, int], Any] = _counts,
 ) -> Parts:
     """The series of `columns` for the `rows`."""
-    async for part in series(prefix, columns, await rows(core, selection, read)):
+    async for part in series(prefix, columns, await rows(view, selection, read)):
         yield part
 
 
-async def size_and_age_series(core: NodeCore, prefix: str, selection: Selection) -> Parts:
+async def size_and_age_series(view: NodeView, prefix: str, selection: Selection) -> Parts:
     """The bytes of each queue, and since when its first ready message has waited."""
 
     def read_head(machine: QueueMachine, uid: int) -> int | None:
-        record = core.metadata.topology.queue_by_uid(uid)
-        return None if record is None else read_oldest_s(core, machine, record.group, uid)
+        record = view.metadata.topology.queue_by_uid(uid)
+        return None if record is None else read_oldest_s(view, machine, record.group, uid)
 
     head = Column[int](
         "queue_head_message_timestamp", "When the first ready message came into the queue.", int
     )
-    async for part in lines(core, prefix, BYTES_COLUMNS, selection, QueueMachine.message_bytes):
+    async for part in lines(view, prefix, BYTES_COLUMNS, selection, QueueMachine.message_bytes):
         yield part
-    async for part in lines(core, prefix, [head], selection, read_head):
+    async for part in lines(view, prefix, [head], selection, read_head):
         yield part
 
 
-def reader_lags(core: NodeCore, prefix: str, selection: Selection) -> Parts:
+def reader_lags(view: NodeView, prefix: str, selection: Selection) -> Parts:
     def read(machine: QueueMachine, uid: int) -> tuple[int] | None:
         return None if machine.stream(uid) is None else (consumer_lag_max(machine, uid),)
 
     text = "The highest lag of an attached reader of a stream."
     return lines(
-        core, prefix, [Column("stream_consumer_max_offset_lag", text, itemgetter(0))], selection, read
+        view, prefix, [Column("stream_consumer_max_offset_lag", text, itemgetter(0))], selection, read
     )
 
 
 async def traffic(
-    core: NodeCore, prefix: str, columns: Iterable[Column[Traffic]], selection: Selection
+    view: NodeView, prefix: str, columns: Iterable[Column[Traffic]], selection: Selection
 ) -> Parts:
     """The series of the queues that clients of this node have used."""
-    counters, found = core.frontend.counters, list[tuple[str, Traffic]]()
-    counters.collect()
+    counters, found = view.clients.counters, list[tuple[str, Traffic]]()
 
     def note(uid: int) -> None:
-        if uid in counters.queues and (labels := labels_of(core, uid, selection)):
+        if uid in counters.queues and (labels := labels_of(view, uid, selection)):
             found.append((labels, counters.queues[uid]))
 
     await map_cooperatively(note, list(counters.queues))
@@ -212,29 +211,29 @@ async def traffic(
 
 
 async def rows(
-    core: NodeCore, selection: Selection, read: Callable[[QueueMachine, int], T | None]
+    view: NodeView, selection: Selection, read: Callable[[QueueMachine, int], T | None]
 ) -> list[tuple[str, T]]:
     """The labels of each queue that this node leads in `selection`, with what `read` finds, if anything."""
     found: list[tuple[str, T]] = []
 
     def note(queue: tuple[QueueMachine, int]) -> None:
-        if (row := read(*queue)) and (labels := labels_of(core, queue[1], selection)):
+        if (row := read(*queue)) and (labels := labels_of(view, queue[1], selection)):
             found.append((labels, row))
 
     def note_record(record: QueueRecord) -> None:
-        if record.group in core.queues and core.leads(record.group):
-            note((core.queues[record.group], record.uid))
+        if record.group in view.queues and view.leads(record.group):
+            note((view.queues[record.group], record.uid))
 
     if selection.vhosts is None:
-        await map_cooperatively(note, led_queues(core))
+        await map_cooperatively(note, queues_in(view, view.led_machines()))
     for vhost in sorted(selection.vhosts or ()):
-        await map_cooperatively(note_record, core.metadata.topology.queues(vhost))
+        await map_cooperatively(note_record, view.metadata.topology.queues(vhost))
     return found
 
 
-def labels_of(core: NodeCore, uid: int, selection: Selection) -> str:
+def labels_of(view: NodeView, uid: int, selection: Selection) -> str:
     """Empty: the queue is deleted, or not selected."""
-    record = core.metadata.topology.queue_by_uid(uid)
+    record = view.metadata.topology.queue_by_uid(uid)
     if record is None or not selection.has(record):
         return ""
     return f"{label('vhost', record.vhost)},{label('queue', record.name)}"

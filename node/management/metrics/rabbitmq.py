@@ -9,15 +9,13 @@ from operator import itemgetter
 from typing import Final
 
 import node
-from cluster.types import METADATA_GROUP
-from node.core import NodeCore
-from node.management.health import own_processes
 from node.management.interfaces import HistogramMetric, Metric, NodeStatus, samples_by_label
 from node.management.metrics.books import dead_lettered
 from node.management.metrics.queues import BYTES_COLUMNS, DELIVERY_COLUMNS, PUBLISHED, RABBITMQ_COLUMNS
 from node.management.stats.message_stats import ZERO_COUNT_AND_RATE, add
 from node.management.stats.shard_levels import BacklogLevels, GroupLevels
 from node.management.stats.totals import Totals, select_queues
+from node.management.view.node import NodeView
 from node.protocols.stream.wire.codes import Code
 from node.session.clients.client import Row
 from node.session.monitoring.counters import TotalsAndRates
@@ -114,14 +112,14 @@ def identity(status: NodeStatus, endpoint: str) -> list[Metric]:
     ]
 
 
-def node_metrics(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
+def node_metrics(view: NodeView, process: Row) -> Iterator[Metric | HistogramMetric]:
     """All that are not about queues or peers. `process`: its row of `/api/nodes`."""
     yield from _process(process)
-    yield from _message_metrics(core)
-    yield from dead_lettered(core.exit_counts)
-    yield from _raft_metrics(core)
-    yield from _client_metrics(core)
-    yield from _stream_errors(core)
+    yield from _message_metrics(view)
+    yield from dead_lettered(view)
+    yield from _raft_metrics(view)
+    yield from _client_metrics(view)
+    yield from _stream_errors(view)
 
 
 def queue_metrics(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
@@ -133,13 +131,13 @@ def queue_metrics(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
             yield Metric.gauge(column.name, "Sum over the queues that this node leads.", total)
 
 
-async def queue_sum_metrics(core: NodeCore, led: GroupLevels) -> list[Metric]:
+async def queue_sum_metrics(view: NodeView, led: GroupLevels) -> list[Metric]:
     """The other sums that stand for the series of each queue. A counter keeps what deleted queues have counted."""
     sizes = await map_cooperatively(
         lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0),
-        select_queues(core, led, BacklogLevels.backlog_or_loss_uids),
+        select_queues(view, led, BacklogLevels.backlog_or_loss_uids),
     )
-    vhosts = core.frontend.counters.vhosts.values()
+    vhosts = view.clients.counters.vhosts.values()
     metrics = [
         Metric.gauge(each.name, each.help, sum(map(itemgetter(at), sizes)))
         for at, each in enumerate(BYTES_COLUMNS)
@@ -186,14 +184,14 @@ def _process(row: Row) -> Iterator[Metric]:
     yield Metric.gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
 
 
-def _client_metrics(core: NodeCore) -> Iterator[Metric]:
-    frontend, counters = core.frontend, core.frontend.counters
-    yield Metric.gauge("connections", "Open connections.", frontend.connection_count)
-    yield Metric.gauge("channels", "Open channels.", frontend.channel_count)
-    yield Metric.gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
-    yield Metric.gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
+def _client_metrics(view: NodeView) -> Iterator[Metric]:
+    clients, counters = view.clients, view.clients.counters
+    yield Metric.gauge("connections", "Open connections.", clients.connection_count)
+    yield Metric.gauge("channels", "Open channels.", clients.channel_count)
+    yield Metric.gauge("consumers", "Consumers connected to this node.", clients.consumer_count)
+    yield Metric.gauge("channel_consumers", "Consumers connected to this node.", clients.consumer_count)
     consumers = (
-        frontend.consumers_by_protocol() if counters.protocols else Counter({"": frontend.consumer_count})
+        clients.consumers_by_protocol() if counters.protocols else Counter({"": clients.consumer_count})
     )
     publishers = Counter({**counters.publishers, _STREAM_PROTOCOL_LABEL: counters.stream_publishers})
     for name, text, counts in (
@@ -204,23 +202,23 @@ def _client_metrics(core: NodeCore) -> Iterator[Metric]:
         yield Metric.gauge(f"global_{name}", text, samples_by_label("protocol", by_protocol))
 
 
-def _stream_errors(core: NodeCore) -> Iterator[Metric]:
+def _stream_errors(view: NodeView) -> Iterator[Metric]:
     """The dashboard adds them all up, and shows nothing if one is missing."""
     for name, code in _STREAM_ERRORS.items():
         count = samples_by_label(
-            "protocol", {_STREAM_PROTOCOL_LABEL: core.frontend.counters.stream_errors[code]}
+            "protocol", {_STREAM_PROTOCOL_LABEL: view.clients.counters.stream_errors[code]}
         )
         yield Metric.counter(
             f"global_stream_error_{name}", f"Errors of the stream protocol with code {code}.", count
         )
 
 
-def _message_metrics(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
-    counters, now_ms = core.frontend.counters, core.now_ms()
+def _message_metrics(view: NodeView) -> Iterator[Metric | HistogramMetric]:
+    counters, now_ms = view.clients.counters, view.now_ms()
     counted = add([traffic.counted(now_ms) for traffic in counters.vhosts.values()])
     unlabelled = Counter({kind: _count(counted, kind) for kind in counted})
     for counts in counters.protocols.values():
-        unlabelled -= counts
+        unlabelled -= Counter(counts)
     for name, text, labels, kinds in _GLOBAL_COUNTERS:
         yield Metric.counter(
             f"global_messages_{name}",
@@ -240,31 +238,13 @@ def _message_metrics(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
     yield HistogramMetric("message_size_bytes", "Size of published messages.", counters.sizes)
 
 
-def _raft_metrics(core: NodeCore) -> Iterator[Metric]:
-    rows = {f"shard {gid}": row for gid, row in _raft_rows(core)}
+def _raft_metrics(view: NodeView) -> Iterator[Metric]:
+    siblings = set(view.health.own_processes()) - {view.node_id}
+    rows = {f"shard {gid}": row for gid, row in view.metrics.raft_rows(siblings)}
     for column, (name, text) in enumerate(_RAFT_GAUGES):
         yield Metric.gauge(
             name, text, samples_by_label("queue", {queue: row[column] for queue, row in rows.items()})
         )
-
-
-def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
-    """The values of `_RAFT_GAUGES` for each shard, unless another process of this node has its replica.
-
-    Without a replica, the log is an empty one at the commit index that the leader has reported. So the differences
-    that dashboards show are true: no entry is stored, and none is uncommitted.
-    """
-    siblings = set(own_processes(core.host.membership)) - {core.node_id}
-    for gid, handle in core.host.handles.items():
-        if gid in core.shards:
-            group = core.host.groups[gid]
-            raft, latency_s = group.raft, group.latencies.commits.last_ms / 1000
-            yield (
-                gid,
-                (raft.commit, raft.log.persisted, raft.log.first_index - 1, latency_s, latency_s, raft.term),
-            )
-        elif gid != METADATA_GROUP and siblings.isdisjoint(handle.configuration.voters):
-            yield gid, (handle.applied, handle.applied, handle.applied, 0, 0, handle.term)
 
 
 def _count(counted: TotalsAndRates, kind: str) -> int:

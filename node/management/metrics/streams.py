@@ -5,13 +5,13 @@ from typing import Final, NamedTuple
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import History
 from node.control.name_eviction import STATE_LABELS
-from node.core import NodeCore
 from node.management.interfaces import Metric, samples_by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.shard_levels import GroupLevels
 from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
 from node.management.stats.totals import select_queues
+from node.management.view.node import NodeView
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 READERS_MAX: Final = 100
@@ -59,9 +59,9 @@ _READER_COLUMNS: Final[tuple[Column[ReaderStats], ...]] = (
 )
 
 
-async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
+async def totals(view: NodeView, led: GroupLevels) -> list[Metric]:
     """They name no stream, because /metrics needs no login."""
-    special = select_queues(core, led, lambda levels: levels.special)
+    special = select_queues(view, led, lambda levels: levels.special)
     streams = list(filter(None, await map_cooperatively(lambda queue: queue[0].stream(queue[1]), special)))
     messages = sum([each.history.count for each in streams])
     size_bytes = sum([each.history.size_bytes for each in streams])
@@ -73,18 +73,16 @@ async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
         Metric.counter(
             "streams_names_evicted",
             "Unused names that this node has made streams forget, for lack of memory.",
-            samples_by_label(
-                "kind", {what.name.lower(): core.loops.name_eviction.evicted[what] for what in STATE_LABELS}
-            ),
+            samples_by_label("kind", {what.name.lower(): view.evicted_names[what] for what in STATE_LABELS}),
         ),
     ]
 
 
-async def per_stream_series(core: NodeCore, selection: queues.Selection) -> list[Parts]:
+async def per_stream_series(view: NodeView, selection: queues.Selection) -> list[Parts]:
     """The series of each stream that this node leads in `selection`, and of its readers."""
     streams: list[tuple[str, _Row]] = []
     readers: list[tuple[str, ReaderStats]] = []
-    for labels, (machine, uid) in await queues.rows(core, selection, _stream_or_none):
+    for labels, (machine, uid) in await queues.rows(view, selection, _stream_or_none):
         if (stream := machine.stream(uid)) is not None:
             row = _Row(stream.history, len(stream.offsets), lag_max(stream), consumer_lag_max(machine, uid))
             streams.append((labels, row))

@@ -2,26 +2,24 @@
 
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt.state import MqttState
-from node.core import NodeCore
 from node.management.interfaces import Metric, samples_by_label
+from node.management.view.node import NodeView
 from node.protocols.mqtt.session.client import PROTOCOLS
-from node.protocols.mqtt.session.service import MqttService
 
 
-def overview(core: NodeCore, ports: list[str]) -> dict[str, object]:
+def overview(view: NodeView, ports: list[str]) -> dict[str, object]:
     return {
-        "mqtt_enabled": core.metadata.subscribers.shard_count > 0 or any("mqtt" in name for name in ports)
+        "mqtt_enabled": view.metadata.subscribers.shard_count > 0 or any("mqtt" in name for name in ports)
     }
 
 
-def metrics(core: NodeCore) -> list[Metric]:
+def metrics(view: NodeView) -> list[Metric]:
     """What shards hold is reported by their leaders, so the sum over all nodes is that of the cluster."""
-    service, handles = core.service(MqttService), core.host.handles
-    counters = service.counters
-    led = [machine.state_of(MqttState).counts() for gid, machine in core.shards.items() if handles[gid].leads]
+    counters = view.mqtt.counters
+    led = [machine.state_of(MqttState).counts() for gid, machine in view.shards.items() if view.leads(gid)]
     connected = sum([each.connected for each in led])
     protocols = [web + name for web in ("", "Web ") for name in PROTOCOLS.values()]
-    kept = core.metadata.subscribers.subscription_count if handles[METADATA_GROUP].leads else 0
+    kept = view.metadata.subscribers.subscription_count if view.leads(METADATA_GROUP) else 0
     return [
         Metric.gauge(
             "mqtt_connections",
@@ -39,7 +37,7 @@ def metrics(core: NodeCore) -> list[Metric]:
         Metric.gauge(
             "mqtt_subscriptions",
             "Topic filters, by session: clean (of this node's clients) or kept (all, at the leader of the metadata).",
-            samples_by_label("session", {"clean": service.subscription_count, "kept": kept}),
+            samples_by_label("session", {"clean": view.mqtt.subscription_count, "kept": kept}),
         ),
         Metric.gauge(
             "mqtt_retained_messages",

@@ -7,11 +7,12 @@ from typing import Any, Final
 from cluster.types import Query
 from node.broker.queues.mqtt.queries import read_sessions
 from node.broker.queues.mqtt.state import MqttState
-from node.core import NodeCore
 from node.management.administration import Administration
 from node.management.queries import Queries
 from node.management.stats.shard_queries import ShardQuery
-from node.protocols.mqtt.session.service import MqttService, SessionOwner
+from node.management.view.live import MqttClients
+from node.management.view.node import NodeView
+from node.protocols.mqtt.session.service import SessionOwner
 
 FILTERS_MAX: Final = 2000
 """After so many filters, a response has no further session."""
@@ -41,27 +42,27 @@ class SessionFilters(SessionQuery, about="mqtt filters"):
 
 
 def register_queries(
-    queries: Queries, core: NodeCore, changes: Administration, name_of: Callable[[int], str]
+    queries: Queries, view: NodeView, changes: Administration, name_of: Callable[[int], str]
 ) -> None:
-    service = core.service(MqttService)
-    queries.serve(ShardSessions, lambda query: _sessions(core, changes, query))
+    service = view.mqtt
+    queries.serve(ShardSessions, lambda query: _sessions(view, changes, query))
     queries.serve(SessionConnections, lambda query: _connections(service, query.sessions, name_of))
     queries.serve(SessionFilters, lambda query: _answer_filters(service, query.sessions))
 
 
 async def _sessions(
-    core: NodeCore, changes: Administration, query: ShardSessions
+    view: NodeView, changes: Administration, query: ShardSessions
 ) -> AsyncIterator[list[Any]]:
     [shard] = query.shards
     if not await changes.shard_barrier(shard):
         yield [[]]
         return
-    state = core.shards[shard].state_of(MqttState)
+    state = view.shards[shard].state_of(MqttState)
     page = read_sessions(state, query.vhost, query.client_id, query.count, is_exact=query.is_exact)
     yield [[shard], b64encode(page).decode()]
 
 
-def _connections(service: MqttService, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
+def _connections(service: MqttClients, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
     for client_id, session in _find_sessions(service, named):
         if session is not None:
             row = {"name": name_of(session.conn), "protocol": session.protocol, "address": session.peer}
@@ -71,7 +72,7 @@ def _connections(service: MqttService, named: list[Any], name_of: Callable[[int]
             )
 
 
-def _answer_filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
+def _answer_filters(service: MqttClients, named: list[Any]) -> Iterator[Any]:
     count = 0
     for client_id, session in _find_sessions(service, named):
         if count >= FILTERS_MAX:
@@ -82,7 +83,7 @@ def _answer_filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
             yield client_id, (topic_filter, subscription.pack())
 
 
-def _find_sessions(service: MqttService, named: list[Any]) -> Iterator[tuple[str, SessionOwner | None]]:
+def _find_sessions(service: MqttClients, named: list[Any]) -> Iterator[tuple[str, SessionOwner | None]]:
     for client_id, connection, uid in named:
         session = service.sessions.get(connection)
         yield client_id, session if session is not None and session.uid == uid else None

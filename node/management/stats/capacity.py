@@ -8,9 +8,9 @@ import random
 from typing import Final
 
 from node.broker.queues.machine import QueueMachine
-from node.core import NodeCore
 from node.management.stats.time_series import Samples
 from node.management.stats.totals import queues_in
+from node.management.view.node import NodeView
 from node.system.cooperative import map_cooperatively
 
 HALF_LIFE_S: Final = 5.0
@@ -27,18 +27,16 @@ def read_capacity(samples: Samples, machine: QueueMachine, uid: int) -> float | 
     return None if can_deliver is None else round(samples.capacities.get(uid, float(can_deliver)), 3)
 
 
-async def sample_capacity_forever(core: NodeCore, samples: Samples) -> None:
+async def sample_capacity_forever(view: NodeView, samples: Samples) -> None:
     queue_count = 0
     while True:
         pause_s = max(SAMPLE_INTERVAL_S_MIN, queue_count * INTERVAL_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
-        idle_s = IDLE_PAUSE_S if core.host.idle_mode.is_on else 0
+        idle_s = IDLE_PAUSE_S if view.is_idle() else 0
         await asyncio.sleep(pause_s + idle_s)
-        queue_count = await sample_queues(
-            core, samples, pause_s + idle_s if core.host.idle_mode.is_on else pause_s
-        )
+        queue_count = await sample_queues(view, samples, pause_s + idle_s if view.is_idle() else pause_s)
 
 
-async def sample_queues(core: NodeCore, samples: Samples, passed_s: float) -> int:
+async def sample_queues(view: NodeView, samples: Samples, passed_s: float) -> int:
     """Returns the number of queues."""
     kept, before, averages = 0.5 ** (passed_s / HALF_LIFE_S), samples.capacities, {}
 
@@ -47,6 +45,6 @@ async def sample_queues(core: NodeCore, samples: Samples, passed_s: float) -> in
         if (can_deliver := machine.can_deliver(uid)) is not None:
             averages[uid] = kept * before.get(uid, can_deliver) + (1 - kept) * can_deliver
 
-    queues = await map_cooperatively(note, queues_in(core, list(core.queues)))
+    queues = await map_cooperatively(note, queues_in(view, list(view.queues)))
     samples.capacities = averages
     return len(queues)

@@ -170,13 +170,13 @@ class ClusterStats:
 
     async def _query_length_samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> list[Any]:
         """The changes of replicated queues and vhosts, from one replica of each shard."""
-        core = self.local.core
+        view = self.local.view
         placed: list[tuple[int, str, Any, int]] = []
         name: Any
         for number, (kind, name) in enumerate(keys):
             if kind == "replicated vhost":
                 placed.append((number, kind, name, 0))
-            elif (record := core.metadata.topology.queue_by_uid(name)) is not None:
+            elif (record := view.metadata.topology.queue_by_uid(name)) is not None:
                 placed.append((number, kind, name, record.group))
         gids = {each[3] for each in placed}
 
@@ -185,14 +185,14 @@ class ClusterStats:
             keys = [each for each in placed if each[3] in wanted]
             return ShardSamples(shards, keys, list(times_s))
 
-        all_shards = range(1, core.host.roster.shard_count + 1)
+        all_shards = range(1, view.cluster.roster.shard_count + 1)
         return (await self.query_shards(all_shards if 0 in gids else gids, query_for)).rows
 
     async def query_shards(
         self, gids: Iterable[int], query_for: Callable[[list[int]], ShardQuery]
     ) -> ShardRows:
         """See shard_queries.py."""
-        return await query_shards(self.local.core, self.queries, gids, query_for)
+        return await query_shards(self.local.view, self.queries, gids, query_for)
 
     async def query_shard(self, query: ShardQuery) -> list[Any]:
         """The rows of a query about one shard. Raises UnansweredError if no replica is in reach."""

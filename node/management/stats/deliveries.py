@@ -9,8 +9,8 @@ from functools import lru_cache
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
-from node.core import NodeCore
 from node.management.name_search import matches_search
+from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import ClientConsumer
 from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, EMPTY_HISTOGRAMS, IN_QUEUE, SUM_INDEX
@@ -56,12 +56,11 @@ class ConsumerSample(NamedTuple):
     quiet_ms: int
 
 
-def scan_consumers(core: NodeCore, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
+def scan_consumers(view: NodeView, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
     """The consumers of this node, in batches. Without `with_idle`, most of those that have no work are left out."""
-    context = core.frontend.context
-    consumers = list(context.consumers.by_id.values())
+    consumers = list(view.consumers().values())
     for start in range(0, len(consumers), SCAN_BATCH):
-        now_ms = context.stopwatch.now_ms()
+        now_ms = view.stopwatch_ms()
         yield [
             ConsumerSample(session, each, *state_of(each, session, now_ms))  # type: ignore[arg-type]  # all are sessions
             for each in consumers[start : start + SCAN_BATCH]
@@ -90,7 +89,7 @@ def _visibility_filter(
 
 
 def select_consumers(
-    core: NodeCore, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
+    view: NodeView, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
     """How many further consumers match, and how many do not; and then the rows of the chosen ones."""
     chosen: list[tuple[int, str, str, int, ConsumerSample]] = []
@@ -102,12 +101,12 @@ def select_consumers(
             choice.search, session.vhost, client_name_of(session), name_of(session.conn), session.user
         )
 
-    for batch in scan_consumers(core, with_idle=True):
+    for batch in scan_consumers(view, with_idle=True):
         for seen in filter(is_visible, batch):
             session, consumer, state, _ = seen
             is_match = state in (choice.states or STATES) and choice.text in consumer.tag.lower()
             if is_match and choice.search:
-                queue = core.metadata.topology.queue_by_uid(consumer.uid)
+                queue = view.metadata.topology.queue_by_uid(consumer.uid)
                 is_match = is_client_found(session) or matches_search(
                     choice.search, "/", consumer.tag, queue.name if queue else None
                 )
@@ -136,19 +135,19 @@ def searchable_names(consumer: Row) -> tuple[str | None, ...]:
 
 
 def summarize(
-    core: NodeCore, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
+    view: NodeView, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
     """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits."""
     worst: list[tuple[int, int, ConsumerSample]] = []
     count, is_visible = 0, _visibility_filter(choice, name_of)
-    for batch in scan_consumers(core, with_idle=False):
+    for batch in scan_consumers(view, with_idle=False):
         for seen in batch:
             if seen.state == STUCK and is_visible(seen):
                 count += 1
                 insort(worst, (-seen.quiet_ms, seen.consumer.id, seen))
                 del worst[WORST_LISTED_MAX:]
         yield None
-    counters, now_ms = core.frontend.context.counters, core.frontend.context.stopwatch.now_ms()
+    counters, now_ms = view.clients.counters, view.stopwatch_ms()
     recent: Sequence[int] = EMPTY_HISTOGRAMS
     wholes = {counters.vhost_latencies.get(vhost) for vhost in choice.vhosts}
     for whole in filter(None, wholes):
@@ -163,7 +162,7 @@ def summarize(
                 del longest[WORST_LISTED_MAX:]
         yield None
     rows = [row for *_, seen in worst if (row := describe(seen.session, seen.consumer))]
-    yield [core.node_name, count, rows, recent, [uid for _, uid in longest]]
+    yield [view.node_name, count, rows, recent, [uid for _, uid in longest]]
 
 
 def add_latencies(parts: Iterable[Sequence[int]]) -> Sequence[int]:

@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from time import monotonic
 from typing import Final, NamedTuple
 
-from cluster.interfaces import ReadPending, RepairPending
+from cluster.interfaces import RepairPending
 from node.broker.queues.commands import find
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.commands.publishing import arrival_ms
@@ -12,9 +12,8 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.backlogs import KeyBacklog, largest_backlogs
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.ordering.summary import FairSummary, held_by, summarize_fairness
-from node.core import NodeCore
-from node.management.awaiting import await_disk_read
 from node.management.queries import SILENCE_S_MAX
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 SHOWN_KEY_BYTES_MAX: Final = 255
@@ -33,13 +32,13 @@ class MessageKey(NamedTuple):
         return None if self.key is None else self.key[:SHOWN_KEY_BYTES_MAX].decode(errors="backslashreplace")
 
 
-def read_hold_reason(core: NodeCore, machine: QueueMachine, uid: int, key: int | None = None) -> str | None:
+def read_hold_reason(view: NodeView, machine: QueueMachine, uid: int, key: int | None = None) -> str | None:
     """See `held_by`. Only a fair queue, or one with a limit on deliveries, tells it."""
     queue = machine.stored_queues().get(uid)
     if queue is None or not (queue.settings.is_fair or queue.settings.limits_deliveries):
         return None
-    record = core.metadata.topology.queue_by_uid(uid)
-    return None if record is None else held_by(queue, core.host.directory.log_time(record.group), key)
+    record = view.metadata.topology.queue_by_uid(uid)
+    return None if record is None else held_by(queue, view.log_time(record.group), key)
 
 
 def read_fairness(machine: QueueMachine, uid: int) -> FairSummary | None:
@@ -48,33 +47,28 @@ def read_fairness(machine: QueueMachine, uid: int) -> FairSummary | None:
 
 
 async def read_backlogs(
-    core: NodeCore, group: int, uid: int, count: int, only: int | None = None
+    view: NodeView, group: int, uid: int, count: int, only: int | None = None
 ) -> AsyncIterator[tuple[MessageKey, KeyBacklog] | None]:
     """See `largest_backlogs`. None: a peer that waits for the answer needs a sign of life."""
     sent_s = monotonic()
-    if group in core.shards and (queue := core.shards[group].stored_queues().get(uid)) is not None:
-        for backlog in largest_backlogs(queue, count, core.host.directory.log_time(group), only):
+    if group in view.shards and (queue := view.shards[group].stored_queues().get(uid)) is not None:
+        for backlog in largest_backlogs(queue, count, view.log_time(group), only):
             if backlog is not None:
-                yield await read_key(core, group, queue.settings.key_by, backlog.message), backlog
+                yield await read_key(view, group, queue.settings.key_by, backlog.message), backlog
             if monotonic() - sent_s >= SILENCE_S_MAX:
                 yield None
                 sent_s = monotonic()
             await yield_if_due()
 
 
-async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, int, int]) -> MessageKey:
+async def read_key(view: NodeView, group: int, key_by: str, message: tuple[int, int, int]) -> MessageKey:
     index, command_offset, record = message
-    while group in core.shards:
-        try:
-            entry = core.host.repair.entry(group, index)
-            found = find(entry.data, command_offset, record, 1)
-        except ReadPending:
-            await await_disk_read(core)
-        except (RepairPending, KeyError):
-            break
-        else:
-            if not found.data:
-                break
-            ts = arrival_ms(found.data, found.command_offset, entry.ts)
-            return MessageKey(read_keys(key_by, *found)[0], found.provenance, ts)
-    return MessageKey()
+    try:
+        entry = await view.read_entry(group, index)
+        found = find(entry.data, command_offset, record, 1)
+    except (RepairPending, KeyError):
+        return MessageKey()
+    if not found.data:
+        return MessageKey()
+    ts = arrival_ms(found.data, found.command_offset, entry.ts)
+    return MessageKey(read_keys(key_by, *found)[0], found.provenance, ts)

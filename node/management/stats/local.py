@@ -9,7 +9,7 @@ from typing import Any, Final
 from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
 from node.config.addresses import Address
-from node.core import NodeCore
+from node.management.actions import NodeActions
 from node.management.alarms.privacy import with_visible_alarms
 from node.management.name_search import matches_search
 from node.management.queries import Queries, read_row
@@ -20,6 +20,7 @@ from node.management.stats.message_stats import churn_rates
 from node.management.stats.shard_levels import BacklogLevelCache, BacklogLevels
 from node.management.stats.time_series import PROCESS_COLUMNS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
+from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession, Row, RowKind
 from node.session.delivery.consumer import ClientConsumer
 from node.system.log_buffer import LogBuffer, LogQuery
@@ -133,7 +134,6 @@ class LocalStats:
     Args:
         socket_stats_of: the socket statistics of a connection; None if it is closed.
         name_of: only its name, which takes much less time.
-        wake: makes the driver process what was submitted.
         describe_process: the statistics of the process and its machine.
         attention: its alarms, partitions and lagging replicas, which take longer to find.
         history: of the cluster's totals.
@@ -142,10 +142,10 @@ class LocalStats:
     """
 
     name: str
-    core: NodeCore
+    view: NodeView
     socket_stats_of: Callable[[int], Row | None]
     name_of: Callable[[int], str]
-    wake: Callable[[], None]
+    actions: NodeActions
     describe_process: Callable[[], Row]
     lines: LogBuffer
     attention: Callable[[], Row] = dict
@@ -155,7 +155,7 @@ class LocalStats:
     sampled_traffic: object = None
 
     def __post_init__(self) -> None:
-        self.levels = BacklogLevelCache(self.core)
+        self.levels = BacklogLevelCache(self.view)
 
     @property
     def origin(self) -> Row:
@@ -181,10 +181,10 @@ class LocalStats:
         queries.serve(NodeInfo, self._node_rows)
         queries.serve(OwnTotals, self._totals)
         queries.serve(HistoryRows, lambda _: [(self.name, *row) for row in self.history.rows()])
-        replicas.register_queries(queries, self.core, self.samples, self.levels)
+        replicas.register_queries(queries, self.view, self.samples, self.levels)
 
     async def _totals(self, _: OwnTotals) -> AsyncIterator[list[Any]]:
-        yield [await own_totals(self.core, self.levels)]
+        yield [await own_totals(self.view, self.levels)]
 
     def _log_lines(self, query: LogLines) -> list[Row]:
         if query.node not in ("", self.name, node_name_of(self.name)):
@@ -194,7 +194,7 @@ class LocalStats:
     def _node_rows(self, query: NodeInfo) -> list[Row]:
         rates = self.samples.rates(("node", self.name))
         details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS_COLUMNS}
-        churn = self.core.frontend.counters.churn.counted(self.core.now_ms())
+        churn = self.view.clients.counters.churn.counted(self.view.now_ms())
         row = self.describe() | details | churn_rates(churn)
         return [row if query.has_subjects else with_visible_alarms(row, None)]
 
@@ -208,7 +208,7 @@ class LocalStats:
         self, read: Callable[..., Iterator[Any]], query: Clients | DeliverySummary
     ) -> Iterator[Any]:
         return read(
-            self.core, read_row(deliveries.ConsumerFilter, query.choice), self.name_of, self._consumer_row
+            self.view, read_row(deliveries.ConsumerFilter, query.choice), self.name_of, self._consumer_row
         )
 
     def _consumer_row(self, session: ClientSession, consumer: ClientConsumer) -> Row | None:
@@ -237,9 +237,9 @@ class LocalStats:
 
     def _sessions_for(self, query: Clients) -> Generator[None, None, list[ClientSession]]:
         """As in RabbitMQ, a connection is listed only once it has opened a vhost."""
-        sessions, found = self.core.frontend.sessions(), []
-        if query.queue is not None and (record := self.core.metadata.topology.queue(*query.queue)):
-            consumers = self.core.frontend.context.consumers.by_id.values()
+        sessions, found = self.view.clients.sessions(), []
+        if query.queue is not None and (record := self.view.metadata.topology.queue(*query.queue)):
+            consumers = self.view.consumers().values()
             conns = {
                 each.writer.session.conn
                 for each in consumers
@@ -274,21 +274,21 @@ class LocalStats:
         return [each[-1] for each in first]
 
     def _sessions_of(self, query: SessionsOf) -> Iterator[Row | None]:
-        for session in self.core.frontend.sessions():
+        for session in self.view.clients.sessions():
             yield None
             if not session.ended and self.name_of(session.conn) == query.connection:
                 yield from session.session_rows()
 
     def _clients_of_queues(self, query: ClientsOfQueues) -> Iterator[Any]:
-        core, conns = self.core, {}
+        view, conns = self.view, {}
         if any(consumer_id is None for _, consumer_id in query.queues):
-            for session in core.frontend.sessions():
+            for session in view.clients.sessions():
                 conns[session.id] = session.conn
                 yield None
-        transient, consumers = core.queues[transient_group_of(core.node_id)], core.frontend.context.consumers
+        transient, consumers = view.queues[transient_group_of(view.node_id)], view.consumers()
         for uid, given_id in query.queues:
             consumer_id, owner = given_id, None
-            if given_id is None and (record := core.metadata.topology.queue_by_uid(uid)) and record.owner:
+            if given_id is None and (record := view.metadata.topology.queue_by_uid(uid)) and record.owner:
                 _, consumer_id = transient.sole_consumer(uid) or (None, None)
                 socket = (
                     self.socket_stats_of(conns[record.owner.session])
@@ -296,14 +296,14 @@ class LocalStats:
                     else None
                 )
                 owner = socket and {name: socket[name] for name in ("name", "peer_host", "peer_port")}
-            consumer = None if consumer_id is None else consumers.by_id.get(consumer_id)
+            consumer = None if consumer_id is None else consumers.get(consumer_id)
             yield [uid, consumer_id, consumer and consumer.tag, owner]
 
     def _first_connections(self, query: FirstConnections) -> Iterator[Any]:
         """A row takes far longer than a name, and there may be 100,000."""
         first: list[tuple[str, str, int, ClientSession]] = []
         matching, others, text = 0, 0, query.text.lower()
-        for session in self.core.frontend.sessions():
+        for session in self.view.clients.sessions():
             yield None
             if session.ended or not session.vhost or query.user not in (None, session.user):
                 continue
@@ -356,11 +356,10 @@ class LocalStats:
         }
 
     def _traffic_rows(self, query: Traffic) -> Iterator[Any]:
-        counters, now_ms = self.core.frontend.counters, self.core.now_ms()
+        counters, now_ms = self.view.clients.counters, self.view.now_ms()
         yield ["churn", "", counters.churn.counted(now_ms)]
-        frontend = self.core.frontend
-        yield ["open", "connections", frontend.connection_count]
-        yield ["open", "channels", frontend.channel_count]
+        yield ["open", "connections", self.view.clients.connection_count]
+        yield ["open", "channels", self.view.clients.channel_count]
         queues = counters.queues
         if query.queues is not None:
             queues = {uid: queues[uid] for uid in query.queues if uid in queues}
@@ -368,23 +367,23 @@ class LocalStats:
             () if query.is_only_queues else (("vhost", counters.vhosts), ("exchange", counters.exchanges))
         )
         for kind, by_key in (*others, ("queue", queues)):
-            for key, traffic in by_key.copy().items():
+            for key, traffic in dict(by_key).items():
                 counted = traffic.counted(now_ms)
                 yield [kind, key, counted] if counted else None
         timed = counters.queue_latencies
         for uid in list(timed) if query.queues is None else query.queues:
-            recent = timed[uid].recent(frontend.context.stopwatch.now_ms()) if uid in timed else None
+            recent = timed[uid].recent(self.view.stopwatch_ms()) if uid in timed else None
             yield recent and ["latencies", uid, recent]
         # The other nodes know of the exclusive queues of this one, but not what is in them.
-        group, wanted = transient_group_of(self.core.node_id), set(query.queues or ())
-        machine, cluster_ms = self.core.queues[group], self.core.cluster_ms()
+        group, wanted = transient_group_of(self.view.node_id), set(query.queues or ())
+        machine, cluster_ms = self.view.queues[group], self.view.cluster_ms()
         for uid in list(machine.queue_uids() & wanted if query.is_only_queues else machine.queue_uids()):
             yield ["held", uid, machine.counts(uid)]
             if losses := machine.losses(uid, cluster_ms):
                 yield ["losses", uid, losses]
             if query.queues is None or uid in wanted:
                 found = replicas.read_queue_stats(
-                    self.core, self.samples, machine, group, uid, has_books=True
+                    self.view, self.samples, machine, group, uid, has_books=True
                 )
                 yield ["stats", uid, found]
             if (capacity := read_capacity(self.samples, machine, uid)) is not None:
@@ -401,18 +400,16 @@ class LocalStats:
         yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 
     def _close_connection(self, query: CloseConnection) -> Iterator[bool | None]:
-        for session in self.core.frontend.sessions():
+        for session in self.view.clients.sessions():
             if self.name_of(session.conn) == query.name:
-                self.core.frontend.close(session.conn, query.reason or DEFAULT_CLOSE_REASON)
-                self.wake()
+                self.actions.close_connection(session.conn, query.reason or DEFAULT_CLOSE_REASON)
                 yield True
             else:
                 yield None
 
     def _close_user_connections(self, query: CloseUserConnections) -> Iterator[str | None]:
-        for session in self.core.frontend.sessions():
+        for session in self.view.clients.sessions():
             name = self.name_of(session.conn) if session.user == query.name and session.vhost else ""
             if name:
-                self.core.frontend.close(session.conn, query.reason or DEFAULT_CLOSE_REASON)
-                self.wake()
+                self.actions.close_connection(session.conn, query.reason or DEFAULT_CLOSE_REASON)
             yield name or None

@@ -11,7 +11,7 @@ from typing import Final
 from cluster.replication.envelope import Health
 from node import RABBITMQ_VERSION, __version__
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
-from node.core import NodeCore
+from node.management.view.node import NodeView
 from node.session.clients.client import Row
 from node.system.procfs import read_fields
 
@@ -23,7 +23,7 @@ class ProcessStats:
     """This node's row in `/api/nodes`: resource usage, and the configured limits that it is given."""
 
     name: str
-    core: NodeCore
+    view: NodeView
     sockets_max: int
     memory_bytes_max: int
     disk_bytes_min: int
@@ -32,8 +32,8 @@ class ProcessStats:
     started_s: float = field(default_factory=time.monotonic)
 
     def row(self) -> Row:
-        frontend, disk_free_bytes = self.core.frontend, self.disk_free_bytes()
-        shortage = self.core.host.health.shortage
+        clients, disk_free_bytes = self.view.clients, self.disk_free_bytes()
+        shortage = self.view.health.own_shortage()
         return {
             "name": self.name,
             "type": "disc",
@@ -44,10 +44,10 @@ class ProcessStats:
             "fd_total": resource.getrlimit(resource.RLIMIT_NOFILE)[0],
             "fd_used": len(os.listdir("/proc/self/fd")),
             "sockets_total": self.sockets_max,
-            "sockets_used": frontend.connection_count,
+            "sockets_used": clients.connection_count,
             "mem_limit": self.memory_bytes_max,
             "mem_used": resident_bytes(),
-            "mem_alarm": frontend.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
+            "mem_alarm": clients.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
             "disk_free_limit": self.disk_bytes_min,
             "disk_free": disk_free_bytes,
             "disk_free_alarm": Health.LOW_ON_DISK in shortage,

@@ -40,16 +40,16 @@ class QueueStatsReader:
     def __init__(self, stats: ClusterStats, traffic: ClusterTraffic | None = None) -> None:
         self.traffic = traffic or ClusterTraffic()
         self._stats = stats
-        self._core = core = stats.local.core
-        self._machines = dict(core.queues)  # a replica may leave during the request
+        self._view = view = stats.local.view
+        self._machines = dict(view.queues)  # a replica may leave during the request
         self._loaded_stats: dict[int, QueueStats] = {}
         self._reads_books = False
         self.unreachable: set[int] = set()
 
     async def load(self, records: Iterable[QueueRecord], *, has_books: bool = False) -> None:
         self._reads_books = has_books
-        remote = self._core.host.handles.keys() - self._machines.keys() - {0}
-        if remote or self._core.frontend.moves.has_work:
+        remote = self._view.cluster.groups.keys() - self._machines.keys() - {0}
+        if remote or self._view.has_cutovers():
             records = await filter_cooperatively(
                 lambda record: record.group in remote or self._is_arriving(record), records
             )
@@ -65,13 +65,13 @@ class QueueStatsReader:
 
     def _is_arriving(self, record: QueueRecord) -> bool:
         """Whether it has moved to a shard whose local replica lags behind that. The old shard still knows it."""
-        machine, move = self._machines.get(record.group), self._core.metadata.moves.last(record.uid)
+        machine, move = self._machines.get(record.group), self._view.metadata.moves.last(record.uid)
         return machine is not None and record.group == move.target and not machine.has_queue(record.uid)
 
     async def _load(self, records: Sequence[QueueRecord]) -> None:
         uids: dict[int, list[int]] = {}
         for record in records:
-            move = self._core.metadata.moves.last(record.uid)
+            move = self._view.metadata.moves.last(record.uid)
             uids.setdefault(move.source if self._is_arriving(record) else record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
             uids.keys() - self.unreachable,
@@ -95,7 +95,7 @@ class QueueStatsReader:
         group, uid = record.group, record.uid
         if (machine := self._machine_of(record)) is not None:
             found = read_queue_stats(
-                self._core, self._stats.local.samples, machine, group, uid, has_books=self._reads_books
+                self._view, self._stats.local.samples, machine, group, uid, has_books=self._reads_books
             )
         elif uid in self.traffic.stats:
             found = read_row(QueueStats, self.traffic.stats[uid])
@@ -127,7 +127,7 @@ class QueueStatsReader:
     def oldest_s(self, record: QueueRecord) -> int | None:
         machine = self._machine_of(record)
         if machine is not None:
-            return read_oldest_s(self._core, machine, record.group, record.uid)
+            return read_oldest_s(self._view, machine, record.group, record.uid)
         return self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).oldest_s
 
     def growth(self, record: QueueRecord) -> int:
@@ -142,7 +142,7 @@ class QueueStatsReader:
     def losses(self, record: QueueRecord) -> Sequence[int]:
         """See `losses_of`. 0 if it is out of reach."""
         if (machine := self._machine_of(record)) is not None:
-            found: Sequence[int] | None = machine.losses(record.uid, self._core.cluster_ms())
+            found: Sequence[int] | None = machine.losses(record.uid, self._view.cluster_ms())
         elif transient_owner_of(record.group):
             found = self.traffic.losses.get(record.uid)
         else:
@@ -200,13 +200,13 @@ class ShardTotals(NamedTuple):
 
 
 async def read_shard_totals(stats: ClusterStats) -> ShardTotals:
-    core = stats.local.core
-    gids = range(1, core.host.roster.shard_count + 1)
+    view = stats.local.view
+    gids = range(1, view.cluster.roster.shard_count + 1)
     rows, unreachable = await _query_totals(stats, gids)
     totals = ShardTotals({}, {gid: Lengths() for gid in gids if gid not in unreachable}, unreachable)
     parts: dict[str | int, list[Lengths]] = {}  # by vhost, and by shard
     for gid, place, *values in rows:
-        record = core.metadata.topology.queue_by_uid(place) if isinstance(place, int) else None
+        record = view.metadata.topology.queue_by_uid(place) if isinstance(place, int) else None
         vhost = place if record is None else record.vhost
         # A queue without a vhost is deleted, and its shard has yet to learn of it.
         if isinstance(vhost, str) and gid in totals.by_shard:
@@ -225,10 +225,10 @@ async def read_shard_totals(stats: ClusterStats) -> ShardTotals:
 
 async def _query_totals(stats: ClusterStats, gids: Iterable[int]) -> ShardRows:
     """In rounds, each with one range of the uids of each shard."""
-    core, all_rows = stats.local.core, ShardRows([], [])
+    view, all_rows = stats.local.view, ShardRows([], [])
     bounds: dict[int, list[int]] = {}
     for gid in gids:
-        uids = () if gid in core.shards else core.metadata.topology.uids_in(gid)
+        uids = () if gid in view.shards else view.metadata.topology.uids_in(gid)
         bounds[gid] = [
             0,
             *sorted(islice(uids, SUMMED_PER_QUERY_MAX, None, SUMMED_PER_QUERY_MAX)),

@@ -9,7 +9,6 @@ from operator import attrgetter, itemgetter
 from typing import Any, Final
 
 from cluster.types import transient_owner_of
-from node.core import NodeCore
 from node.management.stats.capacity import sample_capacity_forever
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
@@ -28,18 +27,16 @@ HISTORY_FETCHES_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
 
-async def record(core: NodeCore, stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]) -> None:
+async def record(stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]) -> None:
     """Sample the cluster's totals, and each queue, exchange and vhost, until cancelled."""
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(sample_forever(core, stats.local))
-        tasks.create_task(sample_capacity_forever(core, stats.local.samples))
-        await _record_totals(core, stats, update_copied)
+        tasks.create_task(sample_forever(stats.local))
+        tasks.create_task(sample_capacity_forever(stats.local.view, stats.local.samples))
+        await _record_totals(stats, update_copied)
 
 
-async def _record_totals(
-    core: NodeCore, stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]
-) -> None:
-    history = stats.local.history
+async def _record_totals(stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]) -> None:
+    view, history = stats.local.view, stats.local.history
     left, due_s = HISTORY_FETCHES_MAX, 0.0
     shards: dict[int, Lengths] = {}
     counted_at: list[int] = []  # what each group had applied before the last complete count
@@ -47,9 +44,9 @@ async def _record_totals(
         if left:
             left = left - 1 if await _fetch_history(stats, history) else 0
         totals = (await stats.queries.ask_all(OwnTotals())).rows
-        applied = [handle.applied for handle in core.host.handles.values()]
+        applied = [handle.applied for handle in view.cluster.groups.values()]
         if (began_s := time.monotonic()) >= due_s and (
-            applied != counted_at or not core.host.idle_mode.is_deep
+            applied != counted_at or not view.is_idle(deeply=True)
         ):
             counted = await read_shard_totals(stats)
             due_s = 0 if counted.unreachable else began_s + _extra_pause_s(began_s)
@@ -73,7 +70,7 @@ async def _fetch_history(stats: ClusterStats, history: History) -> bool:
     return bool(reported.unreachable)
 
 
-async def sample_forever(core: NodeCore, local: LocalStats) -> None:
+async def sample_forever(local: LocalStats) -> None:
     """Sample at each multiple of `SAMPLE_S`, so that the samples of all nodes can be added."""
     last_s = 0
     while True:
@@ -81,7 +78,7 @@ async def sample_forever(core: NodeCore, local: LocalStats) -> None:
         now_s = round(time.time() / SAMPLE_S) * SAMPLE_S
         if now_s != last_s:  # a sleep can end a moment early by the wall clock
             began_s = time.monotonic()
-            await sample(core, local, now_s)
+            await sample(local, now_s)
             await asyncio.sleep(_extra_pause_s(began_s))
         last_s = now_s
 
@@ -91,15 +88,14 @@ def _extra_pause_s(began_s: float) -> float:
     return min((time.monotonic() - began_s) / SAMPLING_TIME_SHARE, EXTRA_PAUSE_S_MAX) - SAMPLE_S
 
 
-async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
+async def sample(local: LocalStats, now_s: int) -> None:
     """One sampling round; cooperative."""
-    samples, counters = local.samples, core.frontend.counters
+    samples, counters = local.samples, local.view.clients.counters
     if not samples.begin(now_s):
         local.last_sampled_levels, local.sampled_traffic = {}, None
     with suppress(OSError):  # no descriptor is left to read /proc with; the node's series restarts
         process, churn = local.describe_process(), counters.churn.read(counters.churn)
         samples.record("node", [(process["name"], (*[process[name] for name in PROCESS_COLUMNS], *churn))])
-    counters.collect()
     await _record_counters(samples, "vhost", counters.vhosts)
     await _record_counters(samples, "exchange", counters.exchanges)
     # Whatever a queue counts, its vhost counts too. Only a wide fanout reaches its queues later.
@@ -110,7 +106,7 @@ async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
     else:
         await _record_counters(samples, "queue", counters.queues)
     local.sampled_traffic = traffic
-    await _sample_lengths(core, local)
+    await _sample_lengths(local)
     samples.end()
 
 
@@ -118,10 +114,10 @@ async def _record_counters(samples: Samples, kind: str, counted: Mapping[Any, Tr
     await _record(samples, kind, zip(list(counted), map(Traffic.read, list(counted.values())), strict=True))
 
 
-async def _sample_lengths(core: NodeCore, local: LocalStats) -> None:
-    samples, before, vhosts = local.samples, local.last_sampled_levels, core.metadata.vhosts.names()
+async def _sample_lengths(local: LocalStats) -> None:
+    samples, before, vhosts = local.samples, local.last_sampled_levels, local.view.metadata.vhosts.names()
     groups = local.last_sampled_levels = {
-        gid: await local.levels.of(gid, machine) for gid, machine in list(core.queues.items())
+        gid: await local.levels.of(gid, machine) for gid, machine in list(local.view.queues.items())
     }
     if all(transient_owner_of(gid) or groups.get(gid) is before.get(gid) for gid in groups | before):
         samples.repeat("replicated queue")

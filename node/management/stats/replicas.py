@@ -10,7 +10,6 @@ from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.levels import consumer_count_if_idle
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
 from node.management.stats.keys import read_fairness, read_hold_reason
@@ -18,6 +17,7 @@ from node.management.stats.shard_levels import BacklogLevelCache
 from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.streams import read_cursors, read_publishers, read_readers, read_stream
 from node.management.stats.time_series import LENGTH_COLUMNS, Samples, key_of
+from node.management.view.node import NodeView
 
 
 class QueueStats(NamedTuple):
@@ -73,9 +73,9 @@ IDLE_QUEUE_STATS: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
 
 
 def read_queue_stats(
-    core: NodeCore, samples: Samples, machine: QueueMachine, group: int, uid: int, *, has_books: bool
+    view: NodeView, samples: Samples, machine: QueueMachine, group: int, uid: int, *, has_books: bool
 ) -> QueueStats:
-    books = _read_books(core, machine, uid) if has_books else None
+    books = _read_books(view, machine, uid) if has_books else None
     rates = samples.rates(("replicated queue", uid))
     if not rates and (consumers := consumer_count_if_idle(machine, uid)) is not None:
         sole, capacity = (
@@ -97,7 +97,7 @@ def read_queue_stats(
         *machine.counts(uid),
         *machine.waiting(uid),
         size_bytes,
-        read_oldest_s(core, machine, group, uid),
+        read_oldest_s(view, machine, group, uid),
         None if pause is None else (pause.by.decode(errors="replace"), pause.ts),
         *length_rates(rates),
         read_growth(samples, machine, uid),
@@ -108,21 +108,21 @@ def read_queue_stats(
         read_capacity(samples, machine, uid),
         ready_bytes=ready_bytes,
         unacked_bytes=unacked_bytes,
-        held_by=read_hold_reason(core, machine, uid),
+        held_by=read_hold_reason(view, machine, uid),
         fairness=read_fairness(machine, uid),
         unique_ids=machine.unique_id_count(uid),
-        losses=machine.losses(uid, core.cluster_ms()),
+        losses=machine.losses(uid, view.cluster_ms()),
         books=books,
         dedup=machine.dedup_ids(uid),
         priorities=(machine.priority_counts(uid) or None) if has_books else None,
     )
 
 
-def _read_books(core: NodeCore, machine: QueueMachine, uid: int) -> BooksSummary | None:
+def _read_books(view: NodeView, machine: QueueMachine, uid: int) -> BooksSummary | None:
     """A shard learns of an imported queue only after the import is answered. Until then, nothing has come in."""
     books = machine.books(uid)
     if books is None and machine.version >= Capability.BOOKS and not machine.has_queue(uid):
-        return BooksSummary(since_ms=core.cluster_ms())
+        return BooksSummary(since_ms=view.cluster_ms())
     return books
 
 
@@ -131,9 +131,9 @@ def read_growth(samples: Samples, machine: QueueMachine, uid: int, kind: str = "
     return samples.growth((kind, uid), ready + unacked) if ready or unacked else 0
 
 
-def read_oldest_s(core: NodeCore, machine: QueueMachine, group: int, uid: int) -> int | None:
+def read_oldest_s(view: NodeView, machine: QueueMachine, group: int, uid: int) -> int | None:
     run = machine.first_waiting(uid)
-    return (core.arrival_times.of(group, uid, run[:3]) // 1000 or None) if run else None
+    return (view.arrival_ms(group, uid, run[:3]) // 1000 or None) if run else None
 
 
 def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:
@@ -184,9 +184,9 @@ class ShardSamples(ShardQuery, about="lengths"):
     times: list[int]
 
 
-def register_queries(queries: Queries, core: NodeCore, samples: Samples, levels: BacklogLevelCache) -> None:
+def register_queries(queries: Queries, view: NodeView, samples: Samples, levels: BacklogLevelCache) -> None:
     def answer(read: Callable[[_Replicas, Any], Iterator[Any]], query: ShardQuery) -> Iterator[Any]:
-        replicas = _Replicas(core, samples, levels, query.shards)
+        replicas = _Replicas(view, samples, levels, query.shards)
         return chain([list(replicas.machines)], read(replicas, query))
 
     queries.serve(ShardQueues, partial(answer, _Replicas.queues))
@@ -201,18 +201,18 @@ class _Replicas:
     """The replicas that one query is about. They stay readable if the node gives them up meanwhile."""
 
     def __init__(
-        self, core: NodeCore, samples: Samples, levels: BacklogLevelCache, gids: Sequence[int]
+        self, view: NodeView, samples: Samples, levels: BacklogLevelCache, gids: Sequence[int]
     ) -> None:
-        self._core = core
+        self._view = view
         self._samples = samples
         self._levels = levels
-        self.machines = {gid: core.shards[gid] for gid in gids if gid in core.shards}
+        self.machines = {gid: view.shards[gid] for gid in gids if gid in view.shards}
 
     def queues(self, query: ShardQueues) -> Iterator[Any]:
         for gid, machine in self.machines.items():
             for uid in query.uids[str(gid)]:
                 queue_stats = read_queue_stats(
-                    self._core, self._samples, machine, gid, uid, has_books=query.has_books
+                    self._view, self._samples, machine, gid, uid, has_books=query.has_books
                 )
                 yield None if queue_stats == IDLE_QUEUE_STATS else (uid, *queue_stats)
 
@@ -242,7 +242,7 @@ class _Replicas:
         Only the queues with the `wanted` uids count, and the rates go with the first range. A uid stands for the vhost
         of a queue that this node's metadata does not have yet.
         """
-        machine, metadata, now_ms = self.machines[gid], self._core.metadata, self._core.cluster_ms()
+        machine, metadata, now_ms = self.machines[gid], self._view.metadata, self._view.cluster_ms()
         for levels in self._levels.steps(gid, machine, wanted):  # noqa: B007 - the last one is the result
             yield None
         assert levels is not None

@@ -7,7 +7,7 @@ from typing import Final
 
 from node.broker.queues.levels import QueueCounts, read_queue_counts
 from node.broker.queues.machine import QueueMachine
-from node.core import NodeCore
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 ALL_UIDS: Final = range(1 << 64)
@@ -42,8 +42,8 @@ GroupLevels = list[tuple[int, QueueMachine, BacklogLevels]]
 class BacklogLevelCache:
     """Keeps the last count of each shard. A transient group has no log to tell of a change, and is always counted."""
 
-    def __init__(self, core: NodeCore) -> None:
-        self._core = core
+    def __init__(self, view: NodeView) -> None:
+        self._view = view
         self._cached_levels: dict[int, tuple[object, BacklogLevels]] = {}
 
     async def of(self, gid: int, machine: QueueMachine) -> BacklogLevels:
@@ -54,25 +54,24 @@ class BacklogLevelCache:
         raise AssertionError("the last step has the result")
 
     async def of_led_groups(self) -> GroupLevels:
-        """Of the groups that this node leads. Each queue of the cluster is reported by one node."""
-        led = [each for each in self._core.queues.items() if self._core.host.directory[each[0]].leads]
+        led = self._view.led_machines().items()
         return [(gid, machine, await self.of(gid, machine)) for gid, machine in led]
 
     def steps(
         self, gid: int, machine: QueueMachine, wanted: range = ALL_UIDS
     ) -> Iterator[BacklogLevels | None]:
         """None wherever the caller may pause, and then the result."""
-        core, groups = self._core, self._core.host.groups
-        is_kept = wanted == ALL_UIDS and core.shards.get(gid) is machine and gid in groups
-        is_kept = is_kept and not core.frontend.moves.has_work
-        records = (core.metadata.revision, len(core.metadata.topology.uids_in(gid)))
+        view, groups = self._view, self._view.cluster.replicas
+        is_kept = wanted == ALL_UIDS and view.shards.get(gid) is machine and gid in groups
+        is_kept = is_kept and not view.has_cutovers()
+        records = (view.metadata.revision, len(view.metadata.topology.uids_in(gid)))
         state = (id(machine), machine.changes, records) if is_kept else None
         if gid in self._cached_levels and self._cached_levels[gid][0] == state:
             yield self._cached_levels[gid][1]
             return
         levels = BacklogLevels()
         for plain, others in read_queue_counts(machine):
-            if wanted != ALL_UIDS or core.frontend.moves.has_work:
+            if wanted != ALL_UIDS or view.has_cutovers():
                 plain = [
                     each
                     for each in plain
@@ -87,19 +86,19 @@ class BacklogLevelCache:
                 yield None
         if is_kept:
             self._cached_levels = {
-                each: kept for each, kept in self._cached_levels.items() if each in core.shards
+                each: kept for each, kept in self._cached_levels.items() if each in view.shards
             }
             self._cached_levels[gid] = state, levels
         yield levels
 
     def _is_counted_in(self, gid: int, uid: int, *, is_here: bool) -> bool:
         """During a cutover, two shards have a queue. The source counts it until the target has taken over."""
-        core = self._core
-        if not core.frontend.moves.is_moving(uid):
-            return is_here or uid in core.metadata.topology.uids_in(gid)
-        move = core.metadata.moves.last(uid)
-        has_arrived = move.target not in core.shards or core.shards[move.target].has_queue(uid)
-        is_switched = has_arrived and uid in core.metadata.topology.uids_in(move.target)
+        view = self._view
+        if not view.is_in_cutover(uid):
+            return is_here or uid in view.metadata.topology.uids_in(gid)
+        move = view.metadata.moves.last(uid)
+        has_arrived = move.target not in view.shards or view.shards[move.target].has_queue(uid)
+        is_switched = has_arrived and uid in view.metadata.topology.uids_in(move.target)
         return gid == (move.target if is_switched else move.source)
 
     def _add(self, levels: BacklogLevels, rows: list[QueueCounts], ready_column: int) -> None:
@@ -107,7 +106,7 @@ class BacklogLevelCache:
             (levels.uids, levels.ready, levels.unacked), zip(*rows, strict=True), strict=False
         ):
             column.extend(values)
-        find, by_vhost = self._core.metadata.topology.queue_by_uid, levels.by_vhost
+        find, by_vhost = self._view.metadata.topology.queue_by_uid, levels.by_vhost
         for uid, ready, unacked, consumers in rows:
             if ready or unacked or consumers:
                 place = uid if (record := find(uid)) is None else record.vhost

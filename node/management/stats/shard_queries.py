@@ -5,8 +5,8 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from cluster.types import Query
-from node.core import NodeCore
 from node.management.queries import Queries
+from node.management.view.node import NodeView
 
 
 class ShardQuery(Query):
@@ -26,7 +26,7 @@ class ShardRows(NamedTuple):
 
 
 async def query_shards(
-    core: NodeCore, queries: Queries, gids: Iterable[int], query_for: Callable[[list[int]], ShardQuery]
+    view: NodeView, queries: Queries, gids: Iterable[int], query_for: Callable[[list[int]], ShardQuery]
 ) -> ShardRows:
     """Each shard is answered for once. `query_for` makes the query for the shards that one node is asked about."""
     rows: list[Any] = []
@@ -47,7 +47,7 @@ async def query_shards(
         by_node: dict[int, list[int]] = {}
         for gid, nodes in list(asked.items()):
             node = next(
-                (each for each in _replica_nodes(core, gid) if each not in nodes and each not in silent), 0
+                (each for each in _replica_nodes(view, gid) if each not in nodes and each not in silent), 0
             )
             if node:
                 nodes.add(node)
@@ -59,10 +59,9 @@ async def query_shards(
     return ShardRows(rows, sorted(unreachable))
 
 
-def _replica_nodes(core: NodeCore, gid: int) -> list[int]:
+def _replica_nodes(view: NodeView, gid: int) -> list[int]:
     """The nodes in reach that may have a replica, the best first. The leader has all that a gateway has seen."""
-    host = core.host
-    handle = host.handles[gid]
-    nodes = (handle.leader, *handle.configuration.voters, *host.roster.placements[gid].voters)
-    own = [core.node_id] if gid in core.shards else []
-    return own + [node for node in nodes if node in host.peers and host.peers[node].up]
+    group = view.cluster.groups[gid]
+    nodes = (group.leader, *group.configuration.voters, *view.cluster.roster.placements[gid].voters)
+    own = [view.node_id] if gid in view.shards else []
+    return own + [node for node in nodes if view.health.is_connected(node)]

@@ -19,7 +19,7 @@ class StreamClients(Query, about="stream clients"):
 
 
 def answer_stream_clients(stats: LocalStats, query: StreamClients) -> Iterator[Row | None]:
-    for session in stats.core.frontend.sessions():
+    for session in stats.view.clients.sessions():
         yield None  # thousands of sessions may have no row
         if not isinstance(session, StreamSession) or session.ended:
             continue

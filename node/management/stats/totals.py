@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.queues.machine import QueueMachine
-from node.core import NodeCore
 from node.management.stats.message_stats import add, message_stats
 from node.management.stats.shard_levels import BacklogLevelCache, BacklogLevels, GroupLevels
+from node.management.view.node import NodeView
 
 RATE_COLUMNS: Final = ("publish", "deliver_get", "ack")
 COLUMNS: Final = (*RATE_COLUMNS, "messages_ready", "messages_unacknowledged")
@@ -26,34 +26,29 @@ class Totals(NamedTuple):
     queues: int
 
 
-def led_queues(core: NodeCore) -> Queues:
-    """The queues of the groups that this node leads. Each queue of the cluster is reported by one node."""
-    return queues_in(core, [group for group in core.queues if core.host.directory[group].leads])
-
-
 def select_queues(
-    core: NodeCore, groups: GroupLevels, choose: Callable[[BacklogLevels], Iterable[int]]
+    view: NodeView, groups: GroupLevels, choose: Callable[[BacklogLevels], Iterable[int]]
 ) -> Queues:
     """Some queues of each group, unless they are deleted."""
     for gid, machine, levels in groups:
-        for uid in filter(core.metadata.topology.uids_in(gid).__contains__, choose(levels)):
+        for uid in filter(view.metadata.topology.uids_in(gid).__contains__, choose(levels)):
             yield machine, uid
 
 
-def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
+def queues_in(view: NodeView, groups: Iterable[int]) -> Queues:
     """The queues of some groups, of which this node has replicas."""
     for gid in groups:
-        if (machine := core.queues.get(gid)) is not None:  # else it has just moved away
-            for uid in list(core.metadata.topology.uids_in(gid)):
+        if (machine := view.queues.get(gid)) is not None:  # else it has just moved away
+            for uid in list(view.metadata.topology.uids_in(gid)):
                 yield machine, uid
 
 
-def sum_groups(core: NodeCore, groups: GroupLevels) -> Totals:
+def sum_groups(view: NodeView, groups: GroupLevels) -> Totals:
     """Without the messages of streams."""
     counted, queues = [], 0
     for gid, _, levels in groups:
         counted += [each for place, each in levels.by_vhost.items() if isinstance(place, str)]
-        queues += len(core.metadata.topology.uids_in(gid))
+        queues += len(view.metadata.topology.uids_in(gid))
     return sum_queue_counts(counted)._replace(queues=queues)
 
 
@@ -63,12 +58,10 @@ def sum_queue_counts(counted: Sequence[Sequence[int]]) -> Totals:
     return Totals(ready, unacked, consumers, len(counted))
 
 
-async def own_totals(core: NodeCore, levels: BacklogLevelCache) -> list[float]:
+async def own_totals(view: NodeView, levels: BacklogLevelCache) -> list[float]:
     """`COLUMNS` for what only this node knows: its clients' traffic and its transient queues."""
-    now_ms = core.now_ms()
-    stats = message_stats(
-        add([traffic.counted(now_ms) for traffic in core.frontend.counters.vhosts.values()])
-    )
-    machine = core.queues[gid := transient_group_of(core.node_id)]
-    held = sum_groups(core, [(gid, machine, await levels.of(gid, machine))])
+    now_ms = view.now_ms()
+    stats = message_stats(add([traffic.counted(now_ms) for traffic in view.clients.counters.vhosts.values()]))
+    machine = view.queues[gid := transient_group_of(view.node_id)]
+    held = sum_groups(view, [(gid, machine, await levels.of(gid, machine))])
     return [*[stats[f"{name}_details"]["rate"] for name in RATE_COLUMNS], held.ready, held.unacked]

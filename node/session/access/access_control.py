@@ -10,6 +10,7 @@ from node.broker.events import EVENT_EXCHANGE, is_event_exchange
 from node.broker.metadata.accounts.permissions import resource_access_error, topic_access_error
 from node.broker.metadata.accounts.topic_patterns import PatternRule
 from node.broker.metadata.changes import strip_name
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import BindingRecord
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
@@ -20,12 +21,19 @@ from node.session.access.remote_grant import RemoteGrant, RemoteRule
 from node.session.access.token_scopes import ACTIONS, Grant, Identity
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ANY_KEY: Final = "#"
 """A server answers for one routing key at a time. This one stands for all."""
+
+
+class AccessSource(Protocol):
+    """What the checks read of a node."""
+
+    @property
+    def metadata(self) -> MetadataMachine: ...
+    def now_ms(self) -> int: ...
 
 
 def require_access(script: Sequencer[Any], action: str, kind: str, name: str) -> Script:
@@ -88,7 +96,7 @@ def check_access(session: ClientSession, action: str, kind: str, name: str) -> N
 
 
 def access_error(
-    node: NodeInterface, identity: Identity, vhost: str, action: str, *, kind: str, name: str
+    node: AccessSource, identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> AccessRefused | None:
     """The 403 that `check_access` would raise, or None.
 
@@ -103,7 +111,7 @@ def access_error(
     return None
 
 
-def is_topic_restricted(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
+def is_topic_restricted(node: AccessSource, identity: Identity, vhost: str, action: str) -> bool:
     """Whether a topic permission limits what the user may `write` or `read` at `amq.topic`.
 
     A user without any routing key has no topic permission. One who has some only for reading may write none.
@@ -124,7 +132,7 @@ def _subscribe_only_error(identity: Identity, vhost: str, kind: str, name: str) 
 
 
 def permission_error(
-    node: NodeInterface, identity: Identity, vhost: str, action: str, *, kind: str, name: str
+    node: AccessSource, identity: Identity, vhost: str, action: str, *, kind: str, name: str
 ) -> AccessRefused | None:
     """The 403 of the permissions to `configure`, `write` and `read` alone."""
     if identity.grant is None:
@@ -145,7 +153,7 @@ class Principal(Protocol):
     """Whose permissions count, and where: a client, or a caller of the HTTP API."""
 
     @property
-    def node(self) -> NodeInterface: ...
+    def node(self) -> AccessSource: ...
     @property
     def user(self) -> str: ...
     @property
@@ -205,7 +213,7 @@ def may_write_any_key(session: Principal, exchange: str) -> bool:
 class DetachedPrincipal(NamedTuple):
     """A `Principal` that does not keep a session in memory."""
 
-    node: NodeInterface
+    node: AccessSource
     user: str
     grant: Grant | RemoteGrant | None
     vhost: str
@@ -262,7 +270,7 @@ class TopicPermissions(NamedTuple):
 
 
 def topic_permissions(
-    node: NodeInterface, identity: Identity, vhost: str, action: str, client_id: str | None
+    node: AccessSource, identity: Identity, vhost: str, action: str, client_id: str | None
 ) -> TopicPermissions | None:
     """To `read` or `write`, until `routes_version` changes. None: no topic permission confines the client."""
     user, grant, _ = identity
@@ -279,7 +287,7 @@ def topic_permissions(
 
 
 def publish_error(
-    node: NodeInterface, identity: Identity, vhost: str, topic: str, client_id: str | None
+    node: AccessSource, identity: Identity, vhost: str, topic: str, client_id: str | None
 ) -> AccessRefused | None:
     """403 where a client may not publish to a topic."""
     if error := permission_error(node, identity, vhost, "write", kind="exchange", name=TOPIC_EXCHANGE):

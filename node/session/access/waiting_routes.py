@@ -14,11 +14,10 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import ALTERNATE
 from node.broker.metadata.records import POLICY_COMPONENT
 from node.errors import PreconditionFailed
-from node.session.access.access_control import DetachedPrincipal, Principal
+from node.session.access.access_control import AccessSource, DetachedPrincipal, Principal
 from node.session.access.forwarding import dead_letter_target, may_write_topic, targets_of_policy
 from node.session.access.remote_checks import decided
 from node.session.clients.sequencer import Sequencer
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 
 STEPS_PER_TICK_MAX: Final = 5_000
@@ -50,7 +49,7 @@ def check_new_topic_exchange(script: Sequencer[Any], name: str) -> Script:
             yield from script.next_tick()
 
 
-def check_imported_topic_exchange(node: NodeInterface, vhost: str, name: str) -> None:
+def check_imported_topic_exchange(node: AccessSource, vhost: str, name: str) -> None:
     """The same for an import, which knows only the stored users."""
     if node.metadata.accounts.has_topic_permissions(vhost, name):
         importer = DetachedPrincipal(node, "", None, vhost, None)

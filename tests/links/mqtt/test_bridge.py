@@ -9,6 +9,7 @@ from node.links.interfaces import State, StopReason
 from node.links.manager import LinkManager, ManagerOptions
 from node.links.mqtt import source
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.protocols.mqtt.session.service import MqttService
 from tests.links.mqtt.sites import Device, Sites, change, kept_filters, numbers, topic
 from tests.sweeps import sweep
@@ -163,7 +164,7 @@ def test_deleting_says_that_the_remote_session_is_left(sites):
 def test_a_deleted_bridge_leaves_the_session_to_one_with_its_client_id(sites):
     sites.tickers = [LinkManager(sites.a.core, sites.a, ManagerOptions("a"), lambda _: None)]
     links, value = (
-        LinkChanges(sites.a.core, None),
+        LinkChanges(NodeView(sites.a.core), None),
         {"uri": "mqtt://b", "client-id": "edge", "topics": [topic()]},
     )
     old, new = [("/", "mqtt-bridge", name) for name in ("old", "new")]

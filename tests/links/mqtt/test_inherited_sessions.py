@@ -7,6 +7,7 @@ from node.links.interfaces import State
 from node.links.manager import LinkManager, ManagerOptions
 from node.links.mqtt import strays
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from tests.links.mqtt.sites import Puppet, Sites, change, kept_filters, numbers, topic
 from tests.protocols.mqtt import client as wire
 
@@ -19,7 +20,7 @@ VERSIONS = pytest.mark.parametrize("version", ["5", "3.1.1"])
 def test_a_deleted_bridge_removes_the_filters_that_its_successor_lacks(version, name, is_reachable):
     sites = Sites()
     sites.tickers = [LinkManager(sites.a.core, sites.a, ManagerOptions("a"), lambda _: None)]
-    links, old = LinkChanges(sites.a.core, None), ("/", "mqtt-bridge", "old")
+    links, old = LinkChanges(NodeView(sites.a.core), None), ("/", "mqtt-bridge", "old")
 
     def value(*filters):
         topics = [topic(each, "in") for each in filters]

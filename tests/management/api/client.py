@@ -18,6 +18,7 @@ from node.broker.metadata import changes
 from node.broker.version import NEWEST
 from node.config.settings import load
 from node.links.manager import LinkManager, ManagerOptions
+from node.management.actions import NodeActions
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
@@ -30,6 +31,7 @@ from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.management.status import CoreStatus
+from node.management.view.node import NodeView
 from node.net.listener import Listener
 from node.protocols.amqp091.session.session import AmqpSession
 from node.runtime.processes.siblings import Siblings
@@ -104,10 +106,11 @@ class ApiDriver:
         """`unreachable`: names of peers. They never respond, unless `send` takes the queries to them."""
         self.alone = InProcessNode()
         self.core = self.alone.core
+        self.view, actions = NodeView(self.core), NodeActions(self.core, self.alone.turn)
         administration = Administration(self.core, self.alone.turn)
         process = ProcessStats(
             "n1",
-            self.core,
+            self.view,
             sockets_max=10,
             memory_bytes_max=1 << 40,
             disk_bytes_min=7,
@@ -116,19 +119,19 @@ class ApiDriver:
         self.lines = LogBuffer()
         self.here = LocalStats(
             "n1",
-            self.core,
+            self.view,
             socket_stats_of=self._socket_of,
             name_of=self._name_of,
-            wake=self.alone.turn,
+            actions=actions,
             describe_process=process.row,
             lines=self.lines,
         )
         queries = Queries(1, dict(enumerate(["n1", *unreachable], start=1)), send or _no_answer)
         self.node = ManagedNode(
-            self.core,
+            self.view,
             FakeStatusSource(),
             administration,
-            {1: "n1"},
+            actions,
             self.alone.listener.accept,
             [OpenPort("amqp", "h", 5672)],
             queries,
@@ -137,7 +140,7 @@ class ApiDriver:
             lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
             links=LinkManager(self.core, cast("Any", None), ManagerOptions("warren"), lambda _report: None),
         )
-        serve_queries(self.node, self.alone.turn)
+        serve_queries(self.node)
         queries.serve(Scrub, lambda query: [ScrubStatus("running" if query.begins else "idle")])
         queries.serve(DiskUse, lambda query: [StoreSpace(9, 2, 6, 0, "running" if query.shrinks else "idle")])
 
@@ -202,14 +205,13 @@ class ApiDriver:
 
         status = CoreStatus(
             load(None, {"name": "n1", "data": "nowhere"}),
-            self.core,
+            self.view,
             identify,
             self.node.stats,
             siblings=Siblings(None),
             cluster_id=self.node.backups.cluster_id,
             local_alarms=[],
             log_bytes=lambda _group: 0,
-            refusals=dict,
             flushes_ms=Histogram(LATENCY_BUCKETS_MS),
         )
         self.node = replace(self.node, status=status)

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, cast
 
 from node.links.manager import LinkManager
+from node.management.actions import NodeActions
 from node.management.administration import Administration
 from node.management.api.request import ManagedNode
 from node.management.backups import Backups
@@ -15,6 +16,7 @@ from node.management.served_queries import serve_queries
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
+from node.management.view.node import NodeView
 from node.system.log_buffer import LogBuffer
 from tests.management.api.client import ApiDriver, Response
 from tests.management.simulated_status import status_of
@@ -63,24 +65,25 @@ class SimulatedApi(ApiDriver):
         self.core = core = cluster.cores[node]
         self.queries: list[int] = []
         wake = partial(cluster.world.wake, cluster.world.nodes[node])
+        self.view, actions = NodeView(core), NodeActions(core, wake)
         process = ProcessStats(
             f"n{node}",
-            core,
+            self.view,
             sockets_max=10,
             memory_bytes_max=1 << 40,
             disk_bytes_min=7,
             disk_free_bytes=lambda: 8,
         )
-        self.here = LocalStats(f"n{node}", core, lambda _: None, str, wake, process.row, LogBuffer())
+        self.here = LocalStats(f"n{node}", self.view, lambda _: None, str, actions, process.row, LogBuffer())
         queries = Queries(node, core.names, self._query)
         stats = ClusterStats(self.here, queries)
         status = status_of(cluster, node, {}, stats)
         backups = Backups(core.host.backups, wake, cluster_id="c1", cluster_name="warren")
         changes = Administration(core, wake, queries)
         self.node = ManagedNode(
-            core, status, changes, core.names, cast("Any", None), [], queries, stats, backups, links=links
+            self.view, status, changes, actions, cast("Any", None), [], queries, stats, backups, links=links
         )
-        serve_queries(self.node, wake)
+        serve_queries(self.node)
 
     async def _query(self, node: int, query: bytes) -> list[bytes] | None:
         self.queries.append(node)

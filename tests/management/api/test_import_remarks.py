@@ -218,7 +218,7 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
 )
 def test_a_plan_knows_what_older_nodes_would_misread(api: ApiDriver, wanted: Any, version: Behaviour) -> None:
     """Such an import waits for the end of a rolling upgrade."""
-    assert asyncio.run(asyncio.run(Definitions(api.core).plan(wanted)).version()) == version
+    assert asyncio.run(asyncio.run(Definitions(api.view, api.core.place).plan(wanted)).version()) == version
 
 
 def test_the_command_names_remarks_and_does_not_count_what_is_left_out(

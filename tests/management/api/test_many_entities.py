@@ -130,9 +130,9 @@ def test_small_import_does_not_look_at_other_queues(large: ApiDriver) -> None:
 
 
 def test_recorder_does_not_look_at_queues_that_have_not_changed(large: ApiDriver) -> None:
-    asyncio.run(sample(large.core, large.here, 5))
+    asyncio.run(sample(large.here, 5))
     with counted() as work:
-        asyncio.run(sample(large.core, large.here, 10))
+        asyncio.run(sample(large.here, 10))
     assert work.lines < 2 * COUNT
 
 
@@ -162,5 +162,5 @@ def test_list_that_fails_halfway_gets_its_status(varied: ApiDriver, monkeypatch:
 def test_queues_without_a_leader_can_be_sorted_by_node(
     varied: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(type(varied.core), "placement_of", lambda *_: (None, ["n1"]))
+    monkeypatch.setattr(varied.view, "placement_of", lambda *_: (None, ["n1"]))
     assert varied("GET", "queues?sort=node").status == 200

@@ -26,7 +26,7 @@ def _filled() -> ApiDriver:
     client = api_client.connect()
     client.send(1, m.QueueDeclare(queue="jobs"), m.QueueDeclare(queue="own", exclusive=True))
     for second, jobs, own in ((0, 10, 5), (5, 20, 5), (10, 1, 0)):
-        asyncio.run(sample(api_client.core, api_client.here, START_S + second))
+        asyncio.run(sample(api_client.here, START_S + second))
         client.publish("jobs", *[b"x"] * jobs)
         client.publish("own", *[b"x"] * own)
     return api_client

@@ -57,4 +57,4 @@ class Cluster:
 
     def sample(self, at_s: int) -> None:
         for api in self.apis.values():
-            asyncio.run(sample(api.core, api.here, at_s))
+            asyncio.run(sample(api.here, at_s))

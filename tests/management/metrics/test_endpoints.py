@@ -180,7 +180,7 @@ def test_per_queue_metrics_yield_to_the_event_loop() -> None:
 
     async def count_turns() -> None:
         nonlocal turns
-        async for _ in lines(api.core, "x_", (READY, CONSUMERS)):
+        async for _ in lines(api.view, "x_", (READY, CONSUMERS)):
             turns += 1
 
     asyncio.run(count_turns())

@@ -56,7 +56,7 @@ def test_starting_node_adopts_the_longest_history(monkeypatch: pytest.MonkeyPatc
         api = ApiDriver()
         api.alone.declare("jobs")
         stats = ClusterStats(api.here, Queries(1, {2: "n2", 3: "n3"}, answer))
-        task = asyncio.create_task(recorder.record(api.core, stats, AsyncMock()))
+        task = asyncio.create_task(recorder.record(stats, AsyncMock()))
         while [row.at_s for row in api.here.history.rows()][:1] != [now_s - DAY_S]:
             await asyncio.sleep(0)
         task.cancel()
@@ -74,7 +74,7 @@ def test_shards_are_counted_again_in_deep_rest_only_after_a_change(monkeypatch: 
     async def run() -> list[int]:
         api, counts = ApiDriver(), []
         api.alone.wait(600)
-        task = asyncio.create_task(recorder.record(api.core, api.node.stats, AsyncMock()))
+        task = asyncio.create_task(recorder.record(api.node.stats, AsyncMock()))
         for name in ("first", "second"):
             for _ in range(200):
                 await asyncio.sleep(0)

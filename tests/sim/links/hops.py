@@ -6,6 +6,7 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkAction
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.message.field_types import Table
 from tests.sim.links.site import Site
 
@@ -95,10 +96,10 @@ class Link(Hop):
         """Create it, or give it other settings."""
         value = self.value() | {"reconnect-delay": 0.02}
         self.site.world.note("-", self.component, value)
-        self.site.change(lambda core: LinkChanges(core, None).set(self.names, value))
+        self.site.change(lambda core: LinkChanges(NodeView(core), None).set(self.names, value))
 
     def control(self, action: LinkAction) -> None:
-        self.site.change(lambda core: LinkChanges(core, None).control(self.names, action))
+        self.site.change(lambda core: LinkChanges(NodeView(core), None).control(self.names, action))
 
     def delete(self) -> None:
         self.site.change(lambda _: lambda request: changes.clear_parameter(request, *self.names))

@@ -75,8 +75,7 @@ class LastBackup(
         if body.lineage.partition("/")[0] != request.node.backups.cluster_id:
             raise errors.bad_request("this backup is of another cluster")
         await request.require(Capability.BACKUPS)
-        host = request.node.core.host
-        now_ms = max(map(host.directory.log_time, host.groups)) + SKEW_TOLERANCE_MS
+        now_ms = max(map(request.view.log_time, request.view.cluster.replicas)) + SKEW_TOLERANCE_MS
         time_ms = min(body.time_ms, now_ms)
         if not time_ms <= (last_backup_ms(request.metadata) or 0) <= now_ms:
             await request.change(

@@ -296,7 +296,7 @@ async def stream_cursors_of(
         lambda gids: ShardCursors(gids, [uid for uid, each in streams.items() if each.group in gids]),
     )
     cursors = await map_cooperatively(partial(read_row, Cursor), found.rows)
-    return {(request.node.names.get(each.node), each.consumer_id): each for each in cursors}
+    return {(request.view.names.get(each.node), each.consumer_id): each for each in cursors}
 
 
 def _show_consumer(
@@ -315,7 +315,7 @@ def _show_consumer(
     shown = {**with_shown_id(row), "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
     if active is not None and "consumer_id" in row:
-        is_active = (request.node.names.get(active[0]), active[1]) == _consumer_key(row)
+        is_active = (request.view.names.get(active[0]), active[1]) == _consumer_key(row)
         shown |= {"active": is_active, "activity_status": "single_active" if is_active else "waiting"}
     if "consumer_id" in row and (cursor := cursors.get(_consumer_key(row))) is not None:
         shown["stream"] = {"offset": cursor.offset, "lag": cursor.lag, "missed": cursor.missed}

@@ -59,11 +59,11 @@ class FederationLinkRestart(
 
 
 def _status(request: ApiRequest, row: dict[str, Any]) -> dict[str, Any]:
-    core = request.node.core
-    since = dt.datetime.fromtimestamp((row["since"] or core.now_ms()) / 1000, dt.UTC)
+    view = request.view
+    since = dt.datetime.fromtimestamp((row["since"] or view.now_ms()) / 1000, dt.UTC)
     status = {
         "id": "",  # an invalid upstream has no details
-        "node": row["node"] or core.node_name,
+        "node": row["node"] or view.node_name,
         "vhost": row["vhost"],
         "upstream": row["parameter"],
         "status": _STATUSES.get(row["state"], "shutdown"),

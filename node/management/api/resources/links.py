@@ -68,7 +68,7 @@ async def link_rows(request: ApiRequest, component: str | None = None) -> list[d
 async def apply_link_action(
     request: ApiRequest, vhost: str, component: str, name: str, action: LinkAction
 ) -> None:
-    names, links = (vhost, component, name), LinkChanges(request.node.core, request.caller)
+    names, links = (vhost, component, name), LinkChanges(request.view, request.caller)
     await request.require(Capability.LINKS)
     await request.node.changes.catch_up()
     parameter = errors.found_or_404(request.metadata.parameters.get(*names) if component in KINDS else None)

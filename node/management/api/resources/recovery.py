@@ -3,9 +3,7 @@
 import logging
 from typing import Any
 
-from cluster.recovery import coordinator
 from node.broker.metadata.audit.commands import Detail
-from node.control.recovery import repairs
 from node.management import recovery
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
@@ -31,12 +29,10 @@ class RecoveryPlan(
     @takes(LostBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
-        core, queries = request.node.core, request.node.queries
-        plan = await recovery.run(
-            coordinator.survey(core.survivor, _lost_node_names(request.body(LostBody))), queries
-        )
+        lost, queries = _lost_node_names(request.body(LostBody)), request.node.queries
+        plan = await recovery.run(request.node.actions.plan_recovery(lost), queries)
         reported = await queries.ask_all(recovery.QueuesInGroups(list(plan.losses)))
-        return recovery.describe_plan(core, plan, reported.rows)
+        return recovery.describe_plan(request.view, plan, reported.rows)
 
 
 class Recovery(
@@ -52,22 +48,19 @@ class Recovery(
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The groups that each node does not serve yet, and what the last recovery may have lost."""
         reported = await request.node.queries.ask_all(recovery.RecoveryProgress())
-        return recovery.describe_progress(request.node.core, reported.rows)
+        return recovery.describe_progress(request.view, reported.rows)
 
     @takes(RecoveryBody)
     async def post(self, request: ApiRequest) -> None:
         """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
-        body, core = request.body(RecoveryBody), request.node.core
-        plan = await recovery.run(
-            coordinator.recover(core.survivor, _lost_node_names(body), body.plan, repairs),
-            request.node.queries,
-        )
+        body, node = request.body(RecoveryBody), request.node
+        plan = await recovery.run(node.actions.recover(_lost_node_names(body), body.plan), node.queries)
         text = f"recover the cluster without the nodes {body.lost}"
         request.node.changes.audit_eventually(request.caller, Detail("cluster", "recovered", text=text))
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",
-                *(request.caller.name, group, list(plan.lost), index, core.names[source], loss),
+                *(request.caller.name, group, list(plan.lost), index, node.view.names[source], loss),
             )
 
 

@@ -50,12 +50,12 @@ class ShovelRestart(Resource, path="shovels/vhost/{vhost}/{name}/restart", write
 
 
 def _status(request: ApiRequest, row: dict[str, Any]) -> dict[str, Any]:
-    core, state = request.node.core, _RABBITMQ_STATES.get(row["state"], "terminated")
-    since = dt.datetime.fromtimestamp((row["since"] or core.now_ms()) / 1000, dt.UTC)
+    view, state = request.view, _RABBITMQ_STATES.get(row["state"], "terminated")
+    since = dt.datetime.fromtimestamp((row["since"] or view.now_ms()) / 1000, dt.UTC)
     remaining = "unlimited" if row["remaining"] is None else row["remaining"]
     status = {
         **{key: row[key] for key in ("name", "vhost", "forwarded", "pending")},
-        "node": row["node"] or core.node_name,
+        "node": row["node"] or view.node_name,
         "type": "dynamic",
         "timestamp": f"{since:%Y-%m-%d %H:%M:%S}",
         "state": state,

@@ -42,7 +42,7 @@ class StandbyState(Resource, path="standby", read_tag=STANDBY_TAG):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its `role`, `predecessor` and `retirement`, its `standbys` with their ages, and `has_replicas`."""
-        await share_instants(request.node.queries, request.node.core)
+        await share_instants(request.node.stats)
         return request.node.status.status().standby or {}
 
 
@@ -52,9 +52,9 @@ class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY_
     @takes(ReportBody)
     async def put(self, request: ApiRequest) -> None:
         """Report the instant that it holds. 409 if its copy is of another cluster."""
-        name, body, core = request["name"], request.body(ReportBody), request.node.core
+        name, body, view = request["name"], request.body(ReportBody), request.view
         _check_cluster_id(request, body.cluster_id)
-        instant_ms = min(body.instant_ms, core.host.clock.ts + SKEW_TOLERANCE_MS)
+        instant_ms = min(body.instant_ms, view.wall_ms() + SKEW_TOLERANCE_MS)
         standby: Standby | None = request.metadata.standbys.get(name)
         if standby is None or standby.age_ms_max != body.age_ms_max:
             await request.require(Capability.STANDBYS)
@@ -63,8 +63,8 @@ class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY_
                 lambda request_id: changes.set_standby(request_id, name, instant_ms, body.age_ms_max),
             )
         else:
-            core.standby_reports.note([(standby.uid, instant_ms)])
-            await share_instants(request.node.queries, core)
+            request.node.actions.note_standby_instants([(standby.uid, instant_ms)])
+            await share_instants(request.node.stats)
 
     async def delete(self, request: ApiRequest) -> None:
         """Forget one that is gone, which ends its alarm. Only administrators may. Its next report brings it back."""
@@ -96,7 +96,7 @@ class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY_T
 
     async def delete(self, request: ApiRequest) -> None:
         """Serve clients again. If the successor has been promoted, two clusters then serve the same messages."""
-        if request.node.core.has_version(METADATA_GROUP, Capability.STANDBYS):
+        if request.view.has_version(METADATA_GROUP, Capability.STANDBYS):
             await request.change("the retirement of the cluster: cleared", changes.clear_retirement)
 
 

@@ -185,7 +185,7 @@ def test_capacity_is_the_share_of_the_time_without_a_backlog() -> None:
     client = _consumer(api, "q", 1)
 
     def capacity_after(passed_s: float) -> float:
-        asyncio.run(sample_queues(api.core, api.here.samples, passed_s))
+        asyncio.run(sample_queues(api.view, api.here.samples, passed_s))
         queue = api("GET", "queues/%2F/q").json
         assert queue["consumer_capacity"] == queue["consumer_utilisation"]
         return float(queue["consumer_capacity"])

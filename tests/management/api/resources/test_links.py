@@ -7,6 +7,7 @@ from node.broker.metadata.records import LinkPermissions
 from node.broker.metadata.state import links
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
+from node.management.view.node import NodeView
 from node.session.access.token_scopes import Grant
 from tests.links.managed import LOCAL, NAMES, value_of
 from tests.management.api.client import ApiDriver
@@ -82,7 +83,7 @@ def test_who_sees_links(api):
 
 def test_a_token_lends_only_the_permissions_of_an_administrator(api):
     plain, admin = [
-        LinkChanges(api.core, Caller("guest", tags, Grant((), tags, 0))) for tags in ((), ("administrator",))
+        LinkChanges(api.view, Caller("guest", tags, Grant((), tags, 0))) for tags in ((), ("administrator",))
     ]
     with pytest.raises(ValueError, match="name a user"):
         plain.check(NAMES, LOCAL)
@@ -94,7 +95,7 @@ def test_a_token_lends_only_the_permissions_of_an_administrator(api):
 
 
 def test_during_an_upgrade_a_shovel_is_only_stored():
-    assert LinkChanges(SingleNode(18).core, None).set(NAMES, LOCAL)(0) == changes.set_parameter(
+    assert LinkChanges(NodeView(SingleNode(18).core), None).set(NAMES, LOCAL)(0) == changes.set_parameter(
         0, *NAMES, LOCAL
     )
 

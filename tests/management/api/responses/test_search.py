@@ -17,7 +17,7 @@ def api() -> ApiDriver:
     api("PUT", "policies/%2F/short", {"pattern": "^tea", "definition": {"max-length": 1}})
     for user in ("guest", "guest", "ann"):
         api.connect(user)
-    first, second, _ = [each for each in api.here.core.frontend.sessions() if api.here.name_of(each.conn)]
+    first, second, _ = [each for each in api.core.frontend.sessions() if api.here.name_of(each.conn)]
     first.handshake.client_properties["connection_name"] = "Billing"
     second.handshake.client_properties["connection_name"] = 7
     return api

@@ -3,6 +3,7 @@
 from collections import defaultdict
 
 from node.management.metrics import rabbitmq
+from node.management.view.node import NodeView
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import Peer
 
@@ -12,7 +13,7 @@ def scrape(peer: Peer, prefix: str) -> dict[str, float]:
     core.frontend.counters.collect()
     return {
         metric.name.removeprefix(prefix).removesuffix("_total"): value
-        for metric in rabbitmq.node_metrics(core, defaultdict(int))
+        for metric in rabbitmq.node_metrics(NodeView(core), defaultdict(int))
         if metric.name.startswith(prefix)
         for labels, value in metric.samples
         if labels.get("protocol") == "stream"

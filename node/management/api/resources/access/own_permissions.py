@@ -7,7 +7,6 @@ from node.management.api.parsing.models import Model, Strings, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
-from node.session.access.access_control import access_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import ACTIONS
 from node.system.cooperative import map_cooperatively
@@ -41,16 +40,11 @@ class OwnPermissionsCheck(Resource, path="whoami/permissions/{vhost}", serves_re
         vhost, names = request.vhost, request.body(NamesBody).names
         if len(names) > NAMES_MAX or any(len(name) > NAME_CHARS_MAX for name in names):
             raise errors.bad_request(f"names must be a list of at most {NAMES_MAX} queue or exchange names")
-        core, identity = request.node.core, request.identity
 
         def actions_for(name: str) -> list[str]:
-            return [
-                each
-                for each in ACTIONS
-                if not access_error(core, identity, vhost, each, kind="queue", name=name)
-            ]
+            return [each for each in ACTIONS if request.may(each, vhost, name)]
 
-        if isinstance(identity.grant, RemoteGrant):
+        if isinstance(request.caller.grant, RemoteGrant):
             await request.decided(lambda: list(map(actions_for, names)))
         rows = list(zip(names, await map_cooperatively(actions_for, names), strict=True))
         return {action: [name for name, actions in rows if action in actions] for action in ACTIONS}

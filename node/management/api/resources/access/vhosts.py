@@ -152,7 +152,7 @@ def show_vhost(
     request: ApiRequest, name: str, traffic: ClusterTraffic, totals: VhostTotals
 ) -> dict[str, Any]:
     node = request.node
-    vhost_metadata = node.core.metadata.vhosts.metadata(name)
+    vhost_metadata = node.view.metadata.vhosts.metadata(name)
     described = {
         "description": vhost_metadata.description,
         "tags": list(vhost_metadata.tags),
@@ -163,8 +163,8 @@ def show_vhost(
         "name": name,
         **described,
         "metadata": described,
-        "tracing": name in node.core.metadata.vhosts.traced,
-        "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
+        "tracing": name in node.view.metadata.vhosts.traced,
+        "cluster_state": dict.fromkeys(map(node_name_of, node.view.names.values()), "running"),
         "queues": totals.queues,
         **show_lengths(totals.lengths),
         **show_unreachable_shards(request, totals.unreachable_shards),
@@ -174,5 +174,5 @@ def show_vhost(
 
 
 def _is_protected(node: ManagedNode, vhost: str) -> bool:
-    parameter = node.core.metadata.parameters.get("", "", protection_parameter_name(vhost))
+    parameter = node.view.metadata.parameters.get("", "", protection_parameter_name(vhost))
     return parameter is not None and parameter.value is True

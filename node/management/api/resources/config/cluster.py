@@ -48,7 +48,7 @@ class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
 
 def display_name(node: ManagedNode) -> str:
     """The name set through the API, or else the setting."""
-    name = node.core.metadata.parameters.cluster_name()
+    name = node.view.metadata.parameters.cluster_name()
     return node.status.status().cluster if name is None else name
 
 

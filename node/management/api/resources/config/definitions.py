@@ -53,7 +53,7 @@ class AllDefinitions(Resource, path="definitions", read_tag=ADMIN, write_tag=ADM
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Export them."""
-        return await Definitions(request.node.core).export()
+        return await Definitions(request.view, request.node.actions.place_queue).export()
 
     @takes(DefinitionsBody, query=ImportParams)
     async def post(self, request: ApiRequest) -> dict[str, Any] | None:
@@ -71,7 +71,7 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", read_tag=ADMIN, w
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Export them."""
-        return await Definitions(request.node.core).export(request.vhost)
+        return await Definitions(request.view, request.node.actions.place_queue).export(request.vhost)
 
     @takes(DefinitionsBody, query=ImportParams)
     async def post(self, request: ApiRequest) -> dict[str, Any] | None:
@@ -88,7 +88,9 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     # A caller with a token gets permissions only from the token.
     owner = request.caller.name if request.caller.grant is None else None
     params = request.params(ImportParams)
-    definitions = Definitions(request.node.core, request.caller, pauses_links=params.links == "paused")
+    definitions = Definitions(
+        request.view, request.node.actions.place_queue, request.caller, pauses_links=params.links == "paused"
+    )
     plan = await definitions.plan(request.content, vhost, owner, request.node.stats)
     await _leave_out_protected(request, plan)
     if params.dry_run:

@@ -24,7 +24,7 @@ class Disks(Resource, path="cluster/disks", read_tag=Tag.MONITORING):
 
     async def get(self, request: ApiRequest) -> list[dict[str, Any]]:
         """List their bytes. `shrink` is `idle`, `running`, `done`, or `failed` with an `error`."""
-        return await ask_disks(request.node.queries, request.node.names, (), DiskUse())
+        return await ask_disks(request.node.queries, (), DiskUse())
 
 
 class DisksShrink(Resource, path="cluster/disks/shrink", write_tag=Tag.ADMINISTRATOR, serves_retired=True):
@@ -37,7 +37,7 @@ class DisksShrink(Resource, path="cluster/disks/shrink", write_tag=Tag.ADMINISTR
         await request.require(Capability.SHRINKING)
         text = f"shrink the stores of {', '.join(names)}"
         node.changes.audit_eventually(request.caller, Detail("cluster", "shrink_begun", text=text))
-        return await ask_disks(node.queries, node.names, names, DiskUse(shrinks=True))
+        return await ask_disks(node.queries, names, DiskUse(shrinks=True))
 
 
 class DisksScrub(
@@ -51,7 +51,7 @@ class DisksScrub(
 
     async def get(self, request: ApiRequest) -> list[dict[str, Any]]:
         """`state` is `idle`, `running`, or `failed` with an `error`."""
-        return await ask_scrubs(request.node.queries, request.node.names, (), Scrub())
+        return await ask_scrubs(request.node.queries, (), Scrub())
 
     @takes(DisksBody)
     async def post(self, request: ApiRequest) -> list[dict[str, Any]]:
@@ -59,11 +59,12 @@ class DisksScrub(
         node, names = request.node, _named_nodes(request)
         text = f"scrub the stores of {', '.join(names)}"
         node.changes.audit_eventually(request.caller, Detail("cluster", "scrub_begun", text=text))
-        return await ask_scrubs(node.queries, node.names, names, Scrub(begins=True))
+        return await ask_scrubs(node.queries, names, Scrub(begins=True))
 
 
 def _named_nodes(request: ApiRequest) -> list[str]:
-    names, members = set(request.body(DisksBody).names), set(map(node_name_of, request.node.names.values()))
+    names = set(request.body(DisksBody).names)
+    members = set(map(node_name_of, request.node.queries.processes_of().values()))
     if unknown := names - members:
         raise errors.bad_request(
             f"the cluster has no node {min(unknown)!r}: `warren nodes` lists the members"

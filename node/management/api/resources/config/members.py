@@ -9,7 +9,6 @@ from pydantic import Field, PlainValidator, WithJsonSchema
 
 from cluster.membership import roster_changes
 from cluster.membership.moves import MoveKind
-from cluster.membership.outage import Outage
 from cluster.membership.roster_changes import UnknownMember
 from cluster.membership.roster_requests import Change
 from cluster.roster import Roster, node_name_of
@@ -94,7 +93,7 @@ class ClusterMembers(
     @takes(NamesBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Drain all members but these, and let these stay or join again. Returns the members that are `draining`."""
-        names, membership = request.body(NamesBody).names, request.node.core.host.membership
+        names, cluster = request.body(NamesBody).names, request.view.cluster
 
         def keep(roster: Roster) -> Roster:
             removed = {tombstone.name for tombstone in roster.tombstones}
@@ -104,9 +103,9 @@ class ClusterMembers(
                 is_leaving = member is not None and member.departure is not None
                 if is_leaving or (member is None and name in removed):
                     roster = roster_changes.undrain(roster, name)
-            return membership.drain(roster, _members_except(roster, names))
+            return cluster.roster_after_drain(roster, _members_except(roster, names))
 
-        _check_majorities(request, _members_except(membership.roster, names))
+        _check_majorities(request, _members_except(cluster.roster, names))
         roster = await _change_roster(request, f"keep only the nodes {names}", keep)
         return _drain_response(request, roster, _members_except(roster, names))
 
@@ -149,7 +148,7 @@ class Replicas(
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the wanted number."""
-        return {"replicas": request.node.core.host.roster.replicas}
+        return {"replicas": request.view.cluster.roster.replicas}
 
     @takes(ReplicasBody)
     async def put(self, request: ApiRequest) -> None:
@@ -167,21 +166,20 @@ def _members_except(roster: Roster, names: list[str]) -> list[str]:
 def _drain_response(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str, Any]:
     nodes = by_node((member.name, member) for member in roster.members.values())
     members = [processes[0] for name, processes in nodes.items() if name in names]  # the first leaves last
-    request.node.changes.watch_drain([member.id for member in members])
+    request.node.actions.drain_watch.note_poll([member.id for member in members])
     return {"draining": [{"id": member.id, "name": member.profile.node_name} for member in members]}
 
 
 async def _drain(request: ApiRequest, names: list[str]) -> Roster:
     _check_majorities(request, names)
-    change = partial(request.node.core.host.membership.drain, names=names)
+    change = partial(request.view.cluster.roster_after_drain, names=names)
     return await _change_roster(request, f"drain the nodes {names}", change)
 
 
 def _check_majorities(request: ApiRequest, names: list[str]) -> None:
     """Refuse to drain nodes that are down if a group has no majority without them: it could not commit that."""
-    host = request.node.core.host
-    outage = Outage(host.membership, host.health.detector, host.handles)
-    down = [node for node in outage.down if host.roster.members[node].profile.node_name in names]
+    outage, roster = request.view.health.outage(with_refusals=False), request.view.cluster.roster
+    down = [node for node in outage.down if roster.members[node].profile.node_name in names]
     if stopped := outage.groups_stopped_by(down):
         raise errors.bad_request(
             f"the drain of {', '.join(names)} could not end, since {outage.explain(stopped)}"
@@ -198,21 +196,21 @@ async def _change_roster(request: ApiRequest, text: str, change: Change) -> Rost
 async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[str, Any]:
     await request.node.status.update_copied()
     is_current = await request.node.changes.read_barrier()
-    request.node.changes.watch_drain(draining)
-    host = request.node.core.host
-    status, roster = request.node.status.status(), host.roster
+    request.node.actions.drain_watch.note_poll(draining)
+    status, cluster = request.node.status.status(), request.view.cluster
     moves = await _with_copy_progress(request, status.moves)
     by_name = {move.node: asdict(move) for move in moves}
     rebalance = by_name.get(None)
     return {
         "node": status.node,
         "is_current": is_current,
-        "has_majority": host.health.availability.has_majority,
-        "can_change": host.membership.requests.is_enabled,
+        "has_majority": request.view.health.has_majority(),
+        "can_change": cluster.can_change_roster(),
         "replicas": status.replicas,
         "failures_tolerated": status.failures_tolerated,
         "last_backup_ms": status.last_backup_ms,
-        "last_backup_age_s": status.last_backup_ms and max(0, host.clock.ts - status.last_backup_ms) // 1000,
+        "last_backup_age_s": status.last_backup_ms
+        and max(0, request.view.wall_ms() - status.last_backup_ms) // 1000,
         "standby": status.standby,
         "members": [
             asdict(member) | {"move": by_name.get(member.name, rebalance)} for member in status.members
@@ -220,7 +218,7 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
         "moves": list(by_name.values()),
         "removed": [
             {"name": each.name, "id": each.id, "reason": each.departure.value, "may_rejoin": each.may_rejoin}
-            for each in roster.tombstones
+            for each in cluster.roster.tombstones
             if each.name == node_name_of(each.name)
         ],
     }
@@ -228,11 +226,11 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
 
 async def _queue_moves(request: ApiRequest) -> dict[str, Any]:
     """A queue has no name here unless the caller may enter its vhost."""
-    core, unnamed = request.node.core, {"vhost": None, "queue": None}
-    moves = await describe_moves(core, request.node.queries, core.metadata.moves.plans)
+    view, unnamed = request.view, {"vhost": None, "queue": None}
+    moves = await describe_moves(view, request.node.queries, view.metadata.moves.plans)
     return {
         "queue_moves": [move if request.may_enter(move["vhost"]) else move | unnamed for move in moves],
-        "why_no_moves": [] if moves else core.loops.moves.policy.explain(),
+        "why_no_moves": [] if moves else view.why_no_moves(),
     }
 
 

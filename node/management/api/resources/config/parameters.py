@@ -146,7 +146,7 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
         raise errors.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
     value = request.body(ParameterBody).value
     name = request["name"]
-    names, links = (vhost, component, name), LinkChanges(request.node.core, request.caller)
+    names, links = (vhost, component, name), LinkChanges(request.view, request.caller)
     try:
         links.check(names, value)
         command = links.set(names, value)

@@ -39,7 +39,6 @@ from node.management.api.warnings import preview, warn_of_consequences
 from node.management.consequences import DORMANT_ARGUMENT_TEXT, ProposedChanges
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
-from node.session.access.access_control import DetachedPrincipal
 from node.session.access.forwarding import ROUTE_KEYS, forwarding_error, targets_of_policy
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
@@ -101,7 +100,7 @@ class OnePolicy(
             changes.set_policy, vhost=vhost, name=name, **dict(body), is_operator=self.is_operator
         )
         if not ROUTE_KEYS.isdisjoint(body.definition):
-            links = LinkChanges(request.node.core, request.caller)
+            links = LinkChanges(request.view, request.caller)
             command = links.with_author((vhost, POLICY_COMPONENT, name), command)
         async with warn_of_consequences(request, proposal):
             reply = await request.change(
@@ -213,9 +212,7 @@ async def _check_topic_permissions(request: ApiRequest, policy: Policy) -> None:
     content_of = attrgetter("pattern", "apply_to", "priority", "definition")
     if old is not None and content_of(old) == content_of(policy):
         return
-    maker = DetachedPrincipal(
-        request.node.core, request.caller.name, request.caller.grant, policy.vhost, None
-    )
+    maker = request.principal_in(policy.vhost)
     exchanges = [each.name for each in request.metadata.topology.exchanges(policy.vhost)]
     targets = targets_of_policy(request.metadata, policy, exchanges)
     for target in dict.fromkeys(await filter_cooperatively(bool, targets)):
@@ -296,6 +293,6 @@ async def _check_federation(request: ApiRequest, definition: dict[str, Any]) -> 
         raise errors.bad_request(f"Validation failed: {next(iter(invalid.values()))}", invalid)
     await request.node.changes.catch_up()
     try:
-        LinkChanges(request.node.core, request.caller).check_policy(request.vhost, definition)
+        LinkChanges(request.view, request.caller).check_policy(request.vhost, definition)
     except ValueError as error:
         raise errors.invalid(error) from None

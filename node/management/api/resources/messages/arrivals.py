@@ -12,11 +12,10 @@ from typing import Any, Final, NamedTuple
 from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues import commands
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.management.api.request import ApiRequest
-from node.management.awaiting import run_script
 from node.management.interfaces import UnansweredError
 from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
 
 WAIT_S_MAX: Final = 10.0
 """For all targets of one request. One that is full may keep the messages waiting for any time."""
@@ -38,9 +37,9 @@ class _Counts(NamedTuple):
     duplicates: int
 
 
-async def answer_forwarding_counts(core: NodeCore, query: ForwardingCounts) -> AsyncIterator[list[Any]]:
+async def answer_forwarding_counts(view: NodeView, query: ForwardingCounts) -> AsyncIterator[list[Any]]:
     (group,) = query.shards
-    if (machine := core.shards.get(group)) is None:
+    if (machine := view.shards.get(group)) is None:
         yield [[]]
     elif (queue := machine.stored_queues().get(query.uid)) is None:
         yield [[group]]
@@ -99,7 +98,7 @@ class Arrivals:
     async def _count_duplicates(self, target: QueueRecord) -> int:
         """A replica may lag behind the node that forwards, so it must catch up first."""
         group = self._group_of(target)
-        await run_script(self._request.node.core, lambda task: task.ask(group, commands.sync_point))
+        await self._request.node.changes.run(lambda task: task.ask(group, commands.sync_point))
         return (await self._query(target)).duplicates
 
     async def _query(self, queue: QueueRecord) -> _Counts:

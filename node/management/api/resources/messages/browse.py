@@ -68,7 +68,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         search = await search_in(
             request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX)
         )
-        now_ms = request.node.core.host.directory.log_time(record.group)
+        now_ms = request.view.log_time(record.group)
         messages: list[dict[str, Any]] = []
         left_bytes = PAGE_BYTES_MAX
         async with aclosing(search.results()) as matches:
@@ -79,7 +79,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                     break
                 messages.append(
                     {
-                        "id": each.browse_id(request.node.core),
+                        "id": each.browse_id(request.view),
                         **_show(each, now_ms, min(truncate, left_bytes)),
                     }
                 )
@@ -190,8 +190,8 @@ async def search_in(
         if cursor is not None and made_in != generation:
             _, places = await translate(stats, record, [provenance])
             cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
-    if record.group in request.node.core.shards:
-        return local_search(request.node.core, record.group, record.uid, filters, cursor)
+    if record.group in request.view.shards:
+        return local_search(request.view, record.group, record.uid, filters, cursor)
     search = RemoteSearch(
         stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
     )
@@ -286,5 +286,5 @@ async def add_consumer_details(request: ApiRequest, messages: list[dict[str, Any
     consumers = await visible_consumers(request) if held else {}
     for message in held:
         origin, number = message["holder"]
-        node = request.node.names.get(origin, "")
+        node = request.view.names.get(origin, "")
         message["holder"] = {"node": node_name_of(node), **consumers.get((node, number), {})}

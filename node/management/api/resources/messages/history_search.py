@@ -7,7 +7,6 @@ from cluster.interfaces import ReadPending
 from cluster.types import Entry
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
-from node.core import NodeCore
 from node.management.api.resources.messages.search import (
     Cursor,
     Filters,
@@ -15,13 +14,13 @@ from node.management.api.resources.messages.search import (
     Search,
     read_run_messages,
 )
-from node.management.awaiting import await_disk_read
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 
-def local_search(core: NodeCore, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> Search:
+def local_search(view: NodeView, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> Search:
     kind = HistorySearch if MessageState.RETAINED in filters.states else Search
-    return kind(core, group, uid, filters, cursor)
+    return kind(view, group, uid, filters, cursor)
 
 
 class HistorySearch(Search):
@@ -32,7 +31,7 @@ class HistorySearch(Search):
         assert machine is not None, "else it would be a RemoteSearch"
         if (history := machine.history(self._uid)) is not None:
             self._move_to(self._first_offset(history))
-        while self.has_budget and self._core.queues.get(self._group) is machine:
+        while self.has_budget and self._view.queues.get(self._group) is machine:
             if (extent := self._next_extent(machine.history(self._uid))) is None:
                 self.cursor = None
                 return
@@ -42,7 +41,7 @@ class HistorySearch(Search):
                 try:
                     entry = self._entry(run, 0)
                 except ReadPending:
-                    await await_disk_read(self._core)
+                    await self._view.await_disk_read()
                     continue
             if entry is None or self._count_if_lost(entry, run):
                 self.left -= 1
@@ -63,13 +62,13 @@ class HistorySearch(Search):
         self.cursor = Cursor(MessageState.RETAINED, position=(0, 0, offset, 0, 0, 0))
 
     def _now_ms(self) -> int:
-        return self._core.host.directory.log_time(self._group)
+        return self._view.log_time(self._group)
 
     def _first_offset(self, history: History) -> int:
         filters, since_ms = self.filters, self.filters.since_ms
         if filters.age_ms_max is not None:
             since_ms = max(since_ms, self._now_ms() - filters.age_ms_max)
-        stream, skipped = self._core.queues[self._group].stream(self._uid), filters.position - 1
+        stream, skipped = self._view.queues[self._group].stream(self._uid), filters.position - 1
         resumed = self._offset or (stream.offset_after(skipped) if stream else history.start + skipped)
         return max(resumed, filters.offset, history.position_at_time(since_ms))
 

@@ -11,7 +11,6 @@ from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.ordering.backlogs import KeyBacklog
 from node.broker.queues.ordering.summary import BusyKey
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
@@ -25,6 +24,7 @@ from node.management.api.resources.messages.browse import (
 from node.management.api.resources.messages.search import generation_of, message_id_of
 from node.management.stats.keys import MessageKey, read_backlogs, read_key
 from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 
@@ -70,24 +70,24 @@ class ShardKeys(ShardQuery, about="keys"):
     is_backlog: bool = False
 
 
-async def answer_keys(core: NodeCore, query: ShardKeys) -> AsyncIterator[list[Any]]:
+async def answer_keys(view: NodeView, query: ShardKeys) -> AsyncIterator[list[Any]]:
     (group,) = query.shards
-    machine = core.shards.get(group)
+    machine = view.shards.get(group)
     if machine is None:
         yield [[]]
         return
     yield [[group]]
-    now_ms = core.host.directory.log_time(group)
+    now_ms = view.log_time(group)
     if query.is_backlog:
-        async for each in read_backlogs(core, group, query.uid, query.count, query.only):
+        async for each in read_backlogs(view, group, query.uid, query.count, query.only):
             yield [] if each is None else [_show_backlog(*each, now_ms)]
         return
     arguments, _ = machine.arguments_of(query.uid) or (b"", 0)
     order_by, rows = settings_of(arguments).order_by, []
     for busy in machine.busy_keys(query.uid, query.count, query.only):
-        found = await read_key(core, group, order_by, busy.message)
+        found = await read_key(view, group, order_by, busy.message)
         provenance = found.provenance or Provenance(generation_of(machine, query.uid), *busy.message)
-        rows.append({"key": found.name, **_show(busy, message_id_of(core, provenance, found.ts), now_ms)})
+        rows.append({"key": found.name, **_show(busy, message_id_of(view, provenance, found.ts), now_ms)})
         await yield_if_due()
     yield rows
 

@@ -142,7 +142,7 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
         given = body.model_fields_set
         if ("delay_ms" in given) == ("deliver_at_ms" in given):
             raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
-        now_ms = request.node.core.host.directory.log_time(record.group)
+        now_ms = request.view.log_time(record.group)
         due = now_ms + body.delay_ms if "delay_ms" in given else body.deliver_at_ms
         if due > DELIVER_AT_MS_MAX:
             raise errors.bad_request("that is after the year 9999")

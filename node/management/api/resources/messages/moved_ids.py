@@ -11,17 +11,16 @@ from contextlib import suppress
 from operator import attrgetter, itemgetter
 from typing import Any, Final, NamedTuple
 
-from cluster.interfaces import LostEntry, ReadPending, RepairPending
+from cluster.interfaces import LostEntry, RepairPending
 from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues.commands import hollow
 from node.broker.queues.commands.framing import MalformedCommand
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.moves.entry_runs import EntryRuns
 from node.broker.version import Capability
-from node.core import NodeCore
-from node.management.awaiting import await_disk_read
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 QUERY_TIME_BUDGET_S: Final = 0.5
@@ -46,7 +45,7 @@ async def translate(
 
     A message that is gone gets an id between those of its neighbours, which may be that of the next one.
     """
-    metadata = stats.local.core.metadata
+    metadata = stats.local.view.metadata
     if metadata.version < Capability.PLANNED_MOVES or metadata.moves.last(record.uid) is NO_MOVE:
         return 0, dict(zip(ids, ids, strict=True))
     left, found = sorted(set(ids)), dict[Provenance, Provenance]()
@@ -58,15 +57,15 @@ async def translate(
             return generation, found
 
 
-async def answer_translation(core: NodeCore, query: TranslateIds) -> AsyncIterator[list[Any]]:
+async def answer_translation(view: NodeView, query: TranslateIds) -> AsyncIterator[list[Any]]:
     (group,), ids = query.shards, list(map(Provenance._make, query.ids))
-    if (machine := core.shards.get(group)) is None:
+    if (machine := view.shards.get(group)) is None:
         yield [[]]
     elif (queue := machine.stored_queues().get(query.uid)) is None:
         yield [[group], 0, *ids]
     else:
         translator, rows = (
-            _Translator(core, group, EntryRuns(queue), ids, is_reverse=query.is_reverse),
+            _Translator(view, group, EntryRuns(queue), ids, is_reverse=query.is_reverse),
             list[Provenance](),
         )
         ends_s = 0.0
@@ -75,7 +74,7 @@ async def answer_translation(core: NodeCore, query: TranslateIds) -> AsyncIterat
             if time.monotonic() > (ends_s := ends_s or time.monotonic() + QUERY_TIME_BUDGET_S):
                 break
             await yield_if_due()
-        yield [[group], queue.generation, *rows] if core.shards.get(group) is machine else [[]]
+        yield [[group], queue.generation, *rows] if view.shards.get(group) is machine else [[]]
 
 
 class _Span(NamedTuple):
@@ -90,9 +89,9 @@ class _Translator:
     """For one query. The queue may change meanwhile: its blocks do not, and an entry that dies is left out."""
 
     def __init__(
-        self, core: NodeCore, group: int, runs: EntryRuns, ids: list[Provenance], *, is_reverse: bool
+        self, view: NodeView, group: int, runs: EntryRuns, ids: list[Provenance], *, is_reverse: bool
     ) -> None:
-        self._core = core
+        self._view = view
         self._group = group
         self._runs = runs
         self._is_reverse = is_reverse
@@ -195,14 +194,10 @@ class _Translator:
 
     async def _entry_data(self, index: int) -> bytes:
         """Empty: its messages have left the queue, or it is damaged."""
-        while self._group in self._core.shards:
-            try:
-                return self._core.host.directory.entry(self._group, index).data
-            except ReadPending:
-                await await_disk_read(self._core)
-            except (RepairPending, LostEntry):
-                self._damaged_indexes.append(index)
-                break
-            except KeyError:
-                break
+        try:
+            return (await self._view.read_entry(self._group, index)).data
+        except (RepairPending, LostEntry):
+            self._damaged_indexes.append(index)
+        except KeyError:
+            pass
         return b""

@@ -10,12 +10,12 @@ from typing import Any, Final
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import BrowsedRun, MessageState
 from node.broker.queues.commands.provenance import Provenance
-from node.core import NodeCore
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
 from node.message.records import Record
 from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
@@ -59,7 +59,7 @@ class RemoteSearch(Search):
         matches_max: int,
         body_bytes_max: int,
     ) -> None:
-        super().__init__(stats.local.core, queue.group, queue.uid, filters, cursor)
+        super().__init__(stats.local.view, queue.group, queue.uid, filters, cursor)
         self._stats = stats
         self._matches_left = matches_max
         self._body_bytes_max = body_bytes_max
@@ -114,12 +114,12 @@ class RemoteSearch(Search):
         return messages, rows[-1]
 
 
-async def answer_search(core: NodeCore, query: MessageSearch) -> AsyncIterator[list[Any]]:
+async def answer_search(view: NodeView, query: MessageSearch) -> AsyncIterator[list[Any]]:
     (group,), (offset, body_bytes_max) = query.shards, query.body
-    if group not in core.shards:
+    if group not in view.shards:
         yield [[]]
         return
-    search = local_search(core, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
+    search = local_search(view, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
     search.left, search.left_bytes = query.budget
     search.ends_s = time.monotonic() + QUERY_TIME_BUDGET_S
     matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else RESPONSE_BYTES_MAX

@@ -23,11 +23,10 @@ from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
-from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode, is_number
-from node.management.awaiting import await_disk_read
+from node.management.view.node import NodeView
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
@@ -224,9 +223,9 @@ def records_by_command(places: Iterable[Provenance]) -> dict[tuple[int, int], fr
     return {command: frozenset(records) for command, records in names.items()}
 
 
-def message_id_of(core: NodeCore, provenance: Provenance, ts: int | None) -> str:
+def message_id_of(view: NodeView, provenance: Provenance, ts: int | None) -> str:
     """A rollback gives a place in the log to another message, so an id has the time too. Release 1.0 cannot read it."""
-    return _id_of(provenance, ts if core.metadata.version >= Capability.DATED_IDS else None)
+    return _id_of(provenance, ts if view.metadata.version >= Capability.DATED_IDS else None)
 
 
 def generation_of(machine: QueueMachine | None, uid: int) -> int:
@@ -282,11 +281,11 @@ class FoundMessage(NamedTuple):
     def provenance(self) -> Provenance:
         return self.moved_provenance or Provenance(0, *self.cursor.position[3:])
 
-    def browse_id(self, core: NodeCore) -> str:
+    def browse_id(self, view: NodeView) -> str:
         """Stable for as long as the message is in the queue. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        return message_id_of(core, self.provenance, self.ts)
+        return message_id_of(view, self.provenance, self.ts)
 
 
 class Search:
@@ -300,13 +299,13 @@ class Search:
         generation: of the queue.
     """
 
-    def __init__(self, core: NodeCore, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
+    def __init__(self, view: NodeView, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
         self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
-        self._core = core
+        self._view = view
         self._group = group
         self._uid = uid
-        self._machine = core.queues.get(group)
+        self._machine = view.queues.get(group)
         self.generation = generation_of(self._machine, uid)
         self.filters = filters
         self.left = SEARCHED_MAX
@@ -331,7 +330,7 @@ class Search:
             self.cursor = first if state == first.state else Cursor(state)
             for step in machine.browse(self._uid, state, self.cursor.position):
                 await yield_if_due()
-                if self._core.queues.get(self._group) is not machine:
+                if self._view.queues.get(self._group) is not machine:
                     return  # the replica has moved away, and the caller resumes on another
                 if self._skip(step):
                     if not self.has_budget:
@@ -339,14 +338,14 @@ class Search:
                     continue
                 for run in step:
                     while (messages := self._try_read(run)) is None:
-                        await await_disk_read(self._core)
-                        if self._core.queues.get(self._group) is not machine:
+                        await self._view.await_disk_read()
+                        if self._view.queues.get(self._group) is not machine:
                             return
                     for message in messages:
                         if message is not None:
                             yield message
                         await yield_if_due()
-                    if not self.has_budget or self._group not in self._core.queues:
+                    if not self.has_budget or self._group not in self._view.queues:
                         return
         self.cursor = None
 
@@ -385,7 +384,7 @@ class Search:
         if (
             entry is None
             or self._count_if_lost(entry, run)
-            or not self.filters.matches_age(self._core.host.directory.log_time(self._group) - ts)
+            or not self.filters.matches_age(self._view.log_time(self._group) - ts)
         ):
             self._advance(run, number, run.messages)
             yield None
@@ -432,7 +431,7 @@ class Search:
         if skipped == run.messages or self._last_scanned_entry == (run.position[3], False):
             return None
         try:
-            entry = self._core.host.directory.entry(self._group, run.position[3])
+            entry = self._view.entry(self._group, run.position[3])
         except ReadPending:
             raise
         except (RepairPending, LostEntry):

@@ -4,7 +4,7 @@ from base64 import b64decode
 from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pydantic import Field
 
@@ -25,9 +25,7 @@ from node.message.field_types import shown
 from node.message.records import Record
 from node.session.access.access_control import access_error, permission_error, topic_error
 from node.session.access.remote_grant import RemoteGrant
-from node.session.access.token_scopes import Grant
 from node.session.clients.client import Row
-from node.session.interfaces import NodeInterface
 from node.session.monitoring.taps import Copy
 from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.system.cooperative import map_cooperatively, yield_if_due
@@ -48,16 +46,6 @@ class ExchangeTapBody(TapBody):
     routing_key: str = Field("#", description="A pattern, as in a binding to a topic exchange.")
 
 
-class TopicPrincipal(NamedTuple):
-    """The caller, as `topic_error` needs it."""
-
-    node: NodeInterface
-    user: str
-    grant: Grant | RemoteGrant | None
-    vhost: str
-    client_id: None = None
-
-
 class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_retired=True):
     """A live view of an exchange. It changes no route, and takes no message from anyone."""
 
@@ -68,7 +56,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
         `skipped` counts those above the limits. `started` names the nodes that watch only from now on, and
         `unreachable` those that do not. The view ends 10 seconds after its last call.
         """
-        core, vhost, caller = request.node.core, request.vhost, request.caller
+        vhost, caller = request.vhost, request.caller
         exchange, body = find_exchange(request).name, request.body(ExchangeTapBody)
         if not exchange or is_event_exchange(vhost, exchange):
             raise errors.bad_request("this exchange has no live view: browse its queues")
@@ -80,7 +68,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
             raise errors.bad_request(
                 f"routing_key may have {NAME_BYTES_MAX} bytes and {PATTERN_WORDS_MAX} words"
             )
-        reader = TopicPrincipal(core, caller.name, caller.grant, vhost)
+        reader = request.principal_in(vhost)
         await request.require_access("read", "exchange", exchange)
         if error := await request.decided(lambda: topic_error(reader, "read", exchange, [pattern])):
             raise error
@@ -99,16 +87,16 @@ async def require_consumer_rights(request: ApiRequest, subscription: str = "") -
 
     The permission to read an exchange shows no message by itself. A server is not asked about every queue.
     """
-    core, vhost, identity = request.node.core, request.vhost, request.identity
+    view, vhost, identity = request.view, request.vhost, request.identity
 
     def may(check: Callable[..., object], name: str, *actions: str) -> bool:
-        return not any(check(core, identity, vhost, action, kind="queue", name=name) for action in actions)
+        return not any(check(view, identity, vhost, action, kind="queue", name=name) for action in actions)
 
     for name in filter(None, (subscription, TEMPORARY_QUEUE)):
         if await request.decided(partial(may, permission_error, name, "configure", "write", "read")):
             return
     for record in (
-        [] if isinstance(identity.grant, RemoteGrant) else list(core.metadata.topology.queues(vhost))
+        [] if isinstance(identity.grant, RemoteGrant) else list(view.metadata.topology.queues(vhost))
     ):
         if may(access_error, record.name, "write", "read"):
             return
@@ -132,7 +120,7 @@ async def read_tap(request: ApiRequest, query: ReadTap, show: Callable[[Copy], R
     copies.sort(key=attrgetter("at_ms"))
     messages = await map_cooperatively(show, copies[:MESSAGES_MAX])
     # A node of an older release answers without a row.
-    silent = set(request.node.names.values()) - {node["node"] for node in nodes}
+    silent = set(request.view.names.values()) - {node["node"] for node in nodes}
     return {
         "messages": [message for message in messages if message is not None],
         "skipped": sum([node["skipped"] for node in nodes]) + len(copies) - len(messages),

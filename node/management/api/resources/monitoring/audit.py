@@ -47,7 +47,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         `is_recording` is false until all nodes are upgraded. `is_complete` is false if older records are out of reach.
         `displaced` lists each `user` whose records up to `until_ms` have made room for newer ones.
         """
-        params, core = request.params(AuditParams), request.node.core
+        params, view = request.params(AuditParams), request.view
         if not 1 <= params.count <= COUNT_MAX:
             raise errors.bad_request(f"count must be from 1 to {COUNT_MAX}")
         if params.cursor and not is_number(params.cursor, 20):
@@ -55,7 +55,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         wanted = AuditFilter(
             {field: value for field in _EXACT_MATCH_FIELDS if (value := getattr(params, field))},
             params.text.lower(),
-            max(params.since_ms, core.cluster_ms() - core.frontend.context.options.audit_age_s_max * 1000),
+            max(params.since_ms, view.cluster_ms() - view.options.audit_age_s_max * 1000),
             params.until_ms or ABOVE_ALL_IDS,
             params.temporary,
         )
@@ -66,10 +66,10 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
                 for each in found.records
             ],
             "next": str(found.next_id) if found.next_id else None,
-            "is_recording": core.loops.auditor.is_recording,
+            "is_recording": view.is_auditing(),
             "is_complete": found.is_complete,
             "displaced": [
                 {"user": user or None, "until_ms": until_ms}
-                for user, until_ms in sorted(displaced_ms_by_user(core, wanted).items())
+                for user, until_ms in sorted(displaced_ms_by_user(view, wanted).items())
             ],
         }

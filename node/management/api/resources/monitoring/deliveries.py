@@ -19,7 +19,7 @@ async def show_deliveries(request: ApiRequest) -> dict[str, Any]:
         "stuck_consumers": {
             "count": sum(counts),
             "worst": stuck[:WORST_LISTED_MAX],
-            "unanswered_nodes": sorted(set(request.node.names.values()).difference(nodes)),
+            "unanswered_nodes": sorted(set(request.view.names.values()).difference(nodes)),
         },
     }
 

@@ -6,14 +6,13 @@ from itertools import chain
 from typing import Any
 
 from cluster.replication.envelope import Health
-from cluster.roster import State, node_name_of
+from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.permissions import automaton_of
 from node.management.api import errors
 from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
 from node.management.api.resource import HealthCheckFailed, Resource
-from node.management.health import own_processes
 from node.message.properties import BasicProperties
 from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively
@@ -51,10 +50,10 @@ class LocalAlarms(Resource, path="health/checks/local-alarms"):
 
 
 def _alarms(request: ApiRequest) -> list[dict[str, str]]:
-    core, status = request.node.core, request.node.status.status()
+    view, status = request.view, request.node.status.status()
     alarms = [(status.node, each.name) for each in status.alarms if each.name in RESOURCE_ALARMS] + [
-        (node_name_of(core.names[node]), name)
-        for node, shortage in core.host.health.detector.shortages().items()
+        (node_name_of(view.names[node]), name)
+        for node, shortage in view.health.peer_shortages().items()
         for name, resource in RESOURCE_ALARMS.items()
         if resource in shortage
     ]
@@ -79,8 +78,8 @@ class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if the metadata group has a leader."""
-        raft = request.node.core.host.groups[METADATA_GROUP].raft
-        return PASSED if raft.leader else _failed("No majority of the nodes answers")
+        leader = request.view.cluster.groups[METADATA_GROUP].leader
+        return PASSED if leader else _failed("No majority of the nodes answers")
 
 
 class MetadataStore(Resource, path="health/checks/metadata-store/initialized"):
@@ -112,12 +111,12 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node knows a leader for each."""
-        core = request.node.core
+        view = request.view
         vhosts = [request.vhost] if "vhost" in request.path else request.accessible_vhosts()
         pattern = await asyncio.to_thread(automaton_of, request.path.get("pattern", ""))
-        groups = {gid for gid, handle in core.host.handles.items() if not handle.leader} - {METADATA_GROUP}
+        groups = {gid for gid, handle in view.cluster.groups.items() if not handle.leader} - {METADATA_GROUP}
         records = (
-            chain.from_iterable([core.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
+            chain.from_iterable([view.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
         )
         queues = await filter_cooperatively(
             lambda record: record.group in groups and pattern.matches(record.name), records
@@ -149,17 +148,7 @@ class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
-        core = request.node.core
-        own = own_processes(core.host.membership)
-        if {*own, *core.host.roster.ids(State.JOINING)} >= core.host.peers.keys():
-            return PASSED
-        groups = [
-            int(gid)
-            for gid, group in core.host.handles.items()
-            if set(own).intersection(voters := group.configuration.voters)
-            and not core.host.health.detector.has_quorum(voters, without=tuple(own))
-        ]
-        if not groups:
+        if not (groups := request.view.health.quorum_critical_groups()):
             return PASSED
         return _failed("There are groups that would lose their majority without this node", groups=groups)
 

@@ -55,7 +55,7 @@ class NodeMemory(Resource, path="nodes/{node}/memory", read_tag=Tag.MONITORING):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the resident size, and in `processes` what holds it. RabbitMQ's categories are all 0."""
-        row, names = await _find(request, request["node"]), request.node.core.names
+        row, names = await _find(request, request["node"]), request.view.names
         members = [member for member, name in names.items() if node_name_of(name) == row["name"]]
         answers = await asyncio.gather(*[request.node.queries.ask(each, MemoryUse()) for each in members])
         used = row.get("mem_used", 0)

@@ -63,7 +63,7 @@ class Overview(Resource, path="overview"):
             "retirement": (status.standby or {}).get("retirement"),
         }
         for protocol in PROTOCOL_STATS:
-            overview |= protocol.overview(request.node.core, [each.protocol for each in request.node.ports])
+            overview |= protocol.overview(request.view, [each.protocol for each in request.node.ports])
         overview |= await _totals(request, traffic)
         if request.has_tag(Tag.MONITORING):
             overview |= {

@@ -11,7 +11,6 @@ from node.management.api.parsing.models import Count, Model
 from node.management.api.request import ApiRequest
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from node.management.interfaces import Command, UnansweredError
-from node.protocols.mqtt.session.service import MqttService
 from node.session.clients.client import Row
 from node.system.cooperative import yield_to_loop
 
@@ -55,7 +54,7 @@ def check_text(name: str, text: str) -> str:
 
 async def read_page(request: ApiRequest, shard: int, command: Command) -> bytes:
     """Raises UnansweredError."""
-    if not request.node.core.service(MqttService).is_ready(shard):
+    if not request.view.mqtt.is_ready(shard):
         raise UnansweredError(f"shard {shard} is not ready for MQTT: see `warren status`")
     page = await request.node.changes.read(shard, command)
     await yield_to_loop()  # the replies of all shards may come in one turn

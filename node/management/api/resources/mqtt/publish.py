@@ -19,7 +19,6 @@ from node.protocols.mqtt.connection.connection import Connection
 from node.protocols.mqtt.connection.events import Connect, Publish, Unsubscribe
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.refusal import Refusal
-from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX, check_topic, decode_name, encode_varint
 from node.protocols.mqtt.wire.reasons import PacketError, Reason
@@ -59,14 +58,14 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         vhost, body = request.vhost, request.body(MqttPublishBody)
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
         await request.require(Capability.TOPICS)
-        service = request.node.core.service(MqttService)
-        core = _Connection(service.options, request.node.core.now_ms())
+        service = request.node.actions.mqtt_service()
+        core = _Connection(service.options, request.view.now_ms())
         peer = request.node.accept(partial(_Session, service=service, core=core))
         client = InternalClient(peer, request.host, core)
         async with logged_in(client, _connect(request, vhost)):
             _check_size(header, payload, service.options.packet_bytes_max)
             if header.expiry_s >= 0:
-                header = header._replace(published_ms=request.node.core.cluster_ms())
+                header = header._replace(published_ms=request.view.cluster_ms())
             if header.qos:
                 reason = await client.ask(Publish(header, [payload], [1]))
                 return {"routed": reason != Reason.NO_MATCHING_SUBSCRIBERS}

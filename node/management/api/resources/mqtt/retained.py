@@ -23,7 +23,6 @@ from node.message import codec
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.protocols.mqtt.session.retained import store_command
-from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire import properties
 from node.session.access.access_control import topic_permissions
 from node.session.clients.client import Row
@@ -78,7 +77,7 @@ class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=Tr
         """Delete it, with the permission to publish to the topic. Subscribers are sent nothing."""
         topics = await topic_access_of(request, "write")
         await _find(topics, 0)
-        vhost, topic, service = topics.vhost, request["topic"], request.node.core.service(MqttService)
+        vhost, topic, service = topics.vhost, request["topic"], request.node.actions.mqtt_service()
         await request.node.changes.submit(
             request.caller,
             f"delete the retained message of topic {topic!r} in vhost {vhost!r}",
@@ -115,14 +114,10 @@ class TopicAccess:
     """
 
     def __init__(self, request: ApiRequest, action: str) -> None:
-        self.request, self.node, self.vhost = request, request.node.core, request.vhost
+        self.request, self.vhost = request, request.vhost
         self.uid = request.metadata.vhosts.uid_of(self.vhost)
-        self.shard = (
-            self.node.service(MqttService).shard_of(self.vhost)
-            if request.metadata.subscribers.shard_count
-            else 0
-        )
-        self._permissions = topic_permissions(self.node, request.identity, self.vhost, action, None)
+        self.shard = request.view.mqtt.shard_of(self.vhost) if request.metadata.subscribers.shard_count else 0
+        self._permissions = topic_permissions(request.view, request.identity, self.vhost, action, None)
         self.is_by_filter = self._permissions is not None and self._permissions.is_by_filter
 
     def is_visible(self, topic: str) -> bool:

@@ -35,7 +35,6 @@ from node.management.mqtt.queries import (
     ShardSessions,
 )
 from node.management.stats.queue_reader import read_queues
-from node.protocols.mqtt.session.service import MqttService
 from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively, yield_if_due, yield_to_loop
 
@@ -72,12 +71,12 @@ class MqttSession(Resource, path="mqtt/sessions/{vhost}/{client_id}"):
     async def delete(self, request: ApiRequest) -> None:
         """End it with its subscriptions and waiting messages. Its connection is closed, and its will is sent."""
         session = await _session(request, Tag.ADMINISTRATOR)
-        vhost, client_id, core = request.vhost, session.client_id, request.node.core
+        vhost, client_id, view = request.vhost, session.client_id, request.view
         await request.require_access("configure", "queue", session_queue_name(client_id), as_subscriber=True)
         if not await request.node.changes.submit(
             request.caller,
             f"delete the MQTT session {client_id!r} in vhost {vhost!r}",
-            core.service(MqttService).shard_of(vhost, client_id),
+            view.mqtt.shard_of(vhost, client_id),
             partial(mqtt_commands.delete_session, vhost=session.vhost, client_id=client_id),
             subject=Detail("mqtt_session", "deleted", vhost, request["client_id"]),
         ):
@@ -110,7 +109,7 @@ async def _session(request: ApiRequest, tag: Tag) -> SessionInfo:
 async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[SessionInfo]:
     if not request.metadata.subscribers.shard_count:
         return []
-    shard = request.node.core.service(MqttService).shard_of(vhost, client_id)
+    shard = request.view.mqtt.shard_of(vhost, client_id)
     query = ShardSessions([shard], request.metadata.vhosts.uid_of(vhost), client_id, 1, True)
     return decode_sessions(await _read(request, query))
 
@@ -118,7 +117,7 @@ async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[Session
 async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
     """The page refreshes its lists by itself, so a replica is asked. One of release 0.4.0 answers only a command."""
     [shard], vhost = query.shards, query.vhost
-    if request.node.core.service(MqttService).is_ready(shard):
+    if request.view.mqtt.is_ready(shard):
         for page in (await request.node.stats.query_shards([shard], lambda _shards: query)).rows:
             await yield_to_loop()  # the pages of all shards may come in one turn
             return b64decode(page)
@@ -217,7 +216,7 @@ def _show_session(request: ApiRequest, session: SessionInfo, connection: Row) ->
         "client_id": session.client_id,
         "user": session.user,
         "connected": session.node != 0,
-        "node": node_name_of(request.node.names.get(session.node, "")) or None,
+        "node": node_name_of(request.view.names.get(session.node, "")) or None,
         "connection": connection.get("name") or None,
         "address": connection.get("address"),
         "protocol": connection.get("protocol"),

@@ -63,13 +63,13 @@ class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMI
 
 
 async def _describe(request: ApiRequest) -> dict[str, Any]:
-    record, core, queries = find_queue(request), request.node.core, request.node.queries
+    record, view, queries = find_queue(request), request.view, request.node.queries
     if record.exclusive:
         return {"shard": None, "move": None, "given_up": None}
-    if moves := await describe_moves(core, queries, [record.uid]):
+    if moves := await describe_moves(view, queries, [record.uid]):
         return {"shard": record.group, "move": moves[0], "given_up": None}
-    leader = core.host.handles[record.group].leader
-    given_up = await queries.ask(leader, GivenUpMove(record.uid)) if leader in core.names else None
+    leader = view.cluster.groups[record.group].leader
+    given_up = await queries.ask(leader, GivenUpMove(record.uid)) if leader in view.names else None
     return {"shard": record.group, "move": None, "given_up": given_up[0] if given_up else None}
 
 
@@ -81,11 +81,11 @@ def _check_movable(request: ApiRequest, record: QueueRecord) -> None:
 
 
 def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destination) -> int:
-    core, plans = request.node.core, request.metadata.moves.plans
+    view, plans = request.view, request.metadata.moves.plans
     if destination.shard is not None:
         if destination.beside is not None:
             raise errors.bad_request("give either shard or with")
-        count = core.host.roster.shard_count
+        count = view.cluster.roster.shard_count
         if not 1 <= destination.shard <= count:
             raise errors.bad_request(f"there is no shard {destination.shard}: choose one from 1 to {count}")
         return destination.shard
@@ -98,7 +98,7 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
         return plans[other.uid].target if other.uid in plans else other.group
     if record.uid in plans:
         return plans[record.uid].target
-    if not (target := core.loops.moves.policy.choose_target(record.uid)):
+    if not (target := view.best_move_target(record.uid)):
         raise errors.bad_request(f"no other shard has room for queue '{record.name}': add nodes")
     return target
 
@@ -108,13 +108,13 @@ async def _check_disk_room(request: ApiRequest, record: QueueRecord, target: int
 
     Other moves count in full, as the reports of free space lag behind their copies.
     """
-    host, metadata = request.node.core.host, request.metadata
+    view, metadata = request.view, request.metadata
     targets = {uid: plan.target for uid, plan in metadata.moves.plans.items()}
     if targets.get(record.uid) == target:
         return
     targets |= (own := dict.fromkeys(metadata.colocation.members(record.uid), target))
     records = list(filter(None, map(metadata.topology.queue_by_uid, targets)))
-    reader, roster = await read_queues(request.node.stats, records), host.roster
+    reader, roster = await read_queues(request.node.stats, records), view.cluster.roster
     size_bytes, reserved = 0, Counter[str]()  # by node
     for each in records:
         weight = (
@@ -130,7 +130,7 @@ async def _check_disk_room(request: ApiRequest, record: QueueRecord, target: int
             )
         await yield_if_due()
     for node in roster.placements[target].voters:
-        name, free = node_name_of(request.node.names[node]), host.membership.lifecycle.usage.free.get(node)
+        name, free = node_name_of(view.names[node]), view.health.free_disk_bytes(node)
         if free is not None and free <= size_bytes + reserved[name]:
             others = f", and other moves need up to {_format_mib(reserved[name])}" if reserved[name] else ""
             raise errors.bad_request(

@@ -304,20 +304,16 @@ def show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
 
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     """The shard, the leader and the replicas of a group."""
-    leader, names = node.core.placement_of(group)
+    leader, names = node.view.placement_of(group)
     if transient_owner_of(group):
         return {"node": leader, "leader": leader, "shard": None, "members": names, "online": names}
-    handle = node.core.host.handles[group]
-    peers = node.core.host.peers
-    members = sorted(handle.configuration.voters)
-    online = [
-        member for member in members if member == node.core.node_id or (member in peers and peers[member].up)
-    ]
+    members = sorted(node.view.cluster.groups[group].configuration.voters)
+    online = [each for each in members if each == node.view.node_id or node.view.health.is_connected(each)]
     # While there is no leader, `node` is missing. If it were null, some tools could not read the whole list.
     return {
         **({"node": leader} if leader is not None else {}),
         "leader": leader,
         "shard": group,
         "members": names,
-        "online": [node_name_of(node.names[member]) for member in online],
+        "online": [node_name_of(node.view.names[member]) for member in online],
     }

@@ -379,7 +379,7 @@ async def totals_per_vhost(
     node: ManagedNode, vhosts: Sequence[str], traffic: ClusterTraffic
 ) -> list[VhostTotals]:
     """It looks only at exclusive queues, and at those that are out of reach."""
-    shards, topology = await read_shard_totals(node.stats), node.core.metadata.topology
+    shards, topology = await read_shard_totals(node.stats), node.view.metadata.topology
     reader = QueueStatsReader(node.stats, traffic)
     exclusive: dict[str, list[Lengths]] = {}
     unreachable: dict[str, set[int]] = {}
@@ -396,7 +396,7 @@ async def totals_per_vhost(
         lengths = add_lengths([rates, *exclusive.get(vhost, ()), shards.by_vhost.get(vhost, Lengths())])
         return VhostTotals(lengths, len(topology.queue_names(vhost)), unreachable.get(vhost, set()))
 
-    for gid in [*map(transient_group_of, node.core.names), *shards.unreachable]:
+    for gid in [*map(transient_group_of, node.view.names), *shards.unreachable]:
         await map_cooperatively(note, list(topology.uids_in(gid)))
     return await map_cooperatively(count, vhosts)
 

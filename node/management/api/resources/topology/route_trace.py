@@ -130,7 +130,7 @@ def trace_route(
         raise ValueError(f"headers are nested deeper than {TABLE_DEPTH_MAX}")
     _, decoded = decode_header(encode_header(0, properties))
     keys = (routing_key, *cc_routing_keys(decoded.headers or {}))
-    message = DecodedMessage(decoded, request.node.core.random_bytes)
+    message = DecodedMessage(decoded, request.view.random_bytes)
     trace = request.metadata.topology.trace(
         request.vhost, exchange_name(request), keys, message, bindings_max=BINDINGS_MAX
     )

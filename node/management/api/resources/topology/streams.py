@@ -94,7 +94,7 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
         name, body = _name(request), request.body(ReaderBody)
         place = _offset_or_time_seek(body.offset, body.since_ms, "offset or since_ms")
         await _check_not_past_end(request, _require_stream(record), place)
-        await request.node.changes.run(request.node.core.frontend.context.stream_names.admit, record, name)
+        await request.node.changes.admit_stream_name(record, name)
         offset = await _submit(
             request,
             record,
@@ -129,7 +129,7 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
             rows = await _query_name_rows(request, partial(ShardReaders, [record.group], record.uid, None))
             shown["offsets"] = await _numbers_by_name(rows, shift=-1)
         if kind != "offset":
-            is_known = request.node.core.has_version(record.group, Capability.STREAM_NAMES)
+            is_known = request.view.has_version(record.group, Capability.STREAM_NAMES)
             rows = (
                 await _query_name_rows(request, partial(ShardPublishers, [record.group], record.uid))
                 if is_known
@@ -179,9 +179,7 @@ async def _query_name_rows(
     request: ApiRequest, query: Callable[[int], ShardReaders | ShardPublishers], first: int | None = None
 ) -> list[Any]:
     """The rows of the `first` names, or of all. They take more memory than the names, which may have filled it."""
-    count_max = max(
-        request.node.core.frontend.context.memory.own_room.free_bytes // ROW_MEMORY_BYTES, LISTABLE_NAMES_MIN
-    )
+    count_max = max(request.view.free_memory_bytes() // ROW_MEMORY_BYTES, LISTABLE_NAMES_MIN)
     if first and first <= count_max:
         return await request.node.stats.query_shard(query(first))
     rows = await request.node.stats.query_shard(query(count_max + 1))

@@ -1,7 +1,6 @@
 """`/api/cluster/disks` has a row for each node, whatever its processes answer."""
 
 import json
-from dataclasses import replace
 
 from cluster.roster import member_name
 from tests.management.api.client import ApiDriver
@@ -15,7 +14,6 @@ def test_a_shrink_reaches_all_processes_of_the_named_nodes_and_no_other() -> Non
         return {2: [json.dumps([[1, 1, 0, 5, "done", None]]).encode()], 3: []}.get(node)
 
     api = ApiDriver(*peers, send=send)
-    api.node = replace(api.node, names=dict(enumerate(["n1", *peers], start=1)))
     api.add_user("watcher", "monitoring")
     assert api("POST", "cluster/disks/shrink", {}, user="watcher").status == 401
     assert api("POST", "cluster/disks/shrink", {"names": ["n1", "n9"]}).status == 400
@@ -32,7 +30,6 @@ def test_a_scrub_needs_an_administrator_and_adds_up_the_processes() -> None:
         return {2: [json.dumps([["idle", 5, 5, 1000, 9, 2, 1, "entry 7"]]).encode()], 3: []}.get(node)
 
     api = ApiDriver(*peers, send=send)
-    api.node = replace(api.node, names=dict(enumerate(["n1", *peers], start=1)))
     api.add_user("watcher", "monitoring")
     assert api("POST", "cluster/disks/scrub", {}, user="watcher").status == 401
     assert api("POST", "cluster/disks/scrub", {"names": ["n9"]}).status == 400

@@ -43,7 +43,7 @@ def test_stuck_key_is_shown_with_its_holder_and_keeps_its_time_through_a_retry(a
         return b"".join(
             [
                 part
-                async for part in lines(api.core, "warren_", ORDERED_QUEUE_COLUMNS, read=QueueMachine.order)
+                async for part in lines(api.view, "warren_", ORDERED_QUEUE_COLUMNS, read=QueueMachine.order)
             ]
         )
 

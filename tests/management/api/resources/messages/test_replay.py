@@ -91,7 +91,7 @@ def test_replay_says_why_a_queue_has_none(api: ApiDriver, declared: dict, reason
 
 def test_metrics_name_only_queues_that_retain(api: ApiDriver) -> None:
     async def scrape() -> list[str]:
-        parts = metrics.lines(api.core, "warren_", metrics.HISTORY_COLUMNS, read=QueueMachine.history_summary)
+        parts = metrics.lines(api.view, "warren_", metrics.HISTORY_COLUMNS, read=QueueMachine.history_summary)
         return b"".join([part async for part in parts]).decode().splitlines()
 
     api.alone.declare("other")

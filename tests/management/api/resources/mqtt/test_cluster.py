@@ -9,6 +9,7 @@ import pytest
 from node.broker.metadata import changes
 from node.management.api.resources.mqtt import retained, sessions
 from node.management.mqtt import metrics, queries
+from node.management.view.node import NodeView
 from node.protocols.mqtt.session.service import MqttService
 from tests.management.api.client import ApiDriver
 from tests.management.api.simulated import apis_of
@@ -114,7 +115,7 @@ def test_persistent_session_without_a_connection(fleet: Fleet, api: ApiDriver) -
     assert shown["expires_at_ms"] > 0
     assert "persistent MQTT session" in api("POST", f"queues/%2F/{shown['queue']}/move").json["reason"]
     totals: dict[tuple[str, ...], float] = {}
-    for metric in [each for core in fleet.cores.values() for each in metrics.metrics(core)]:
+    for metric in [each for core in fleet.cores.values() for each in metrics.metrics(NodeView(core))]:
         for labels, value in metric.samples:
             key = (metric.name.removeprefix("mqtt_"), *labels.values())
             totals[key] = totals.get(key, 0) + value

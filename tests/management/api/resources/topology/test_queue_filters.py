@@ -51,7 +51,7 @@ def test_a_queue_grows_if_it_has_risen_for_a_minute_without_a_fall() -> None:
         for name, counts in lengths.items():
             client.send(1, m.QueuePurge(queue=name))
             client.publish(name, *[b"x"] * counts[step])
-        asyncio.run(sample(api.core, api.here, START_S + 15 * step))
+        asyncio.run(sample(api.here, START_S + 15 * step))
     client.send(1, m.QueuePurge(queue="emptied"))
     growth = {each["name"]: each["messages_growth"] for each in api("GET", "queues?only=growing").json}
     assert growth == {"own": 2, "steady": 4}

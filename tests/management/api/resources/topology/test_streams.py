@@ -108,7 +108,7 @@ def test_search_misses_nothing_when_a_merge_comes_between(monkeypatch: pytest.Mo
         found = []
         for number in range(10):
             client.publish("log", b"%d" % number)
-        async for each in HistorySearch(api.core, record.group, record.uid, filters, None).results():
+        async for each in HistorySearch(api.view, record.group, record.uid, filters, None).results():
             for number in range(10, 30) if not found else ():
                 client.publish("log", b"%d" % number)
             found.append(each)
@@ -213,7 +213,7 @@ def test_stored_messages_are_no_backlog(api: ApiDriver) -> None:
     for at_s in range(1000, 1100, 5):
         for queue in ("log", "plain"):
             api.connect().publish(queue, b"x")
-        asyncio.run(sample(api.core, api.here, at_s))
+        asyncio.run(sample(api.here, at_s))
     for only in ("growing", "no_consumer"):
         assert [each["name"] for each in api("GET", f"queues?only={only}").json] == ["plain"]
     for totals in (api("GET", "overview").json["queue_totals"], api("GET", "vhosts/%2F").json):

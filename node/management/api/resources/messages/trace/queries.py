@@ -11,10 +11,11 @@ from zlib import crc32
 
 from cluster.types import Query
 from node.broker.queues.browse import MessageState
-from node.core import NodeCore
+from node.management.actions import NodeActions
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Filters, FoundMessage
 from node.management.stats.keys import read_hold_reason, read_key
+from node.management.view.node import NodeView
 from node.message.ids import ids_of
 from node.session.clients.client import Row
 from node.session.tracing.notes import TraceNote
@@ -60,14 +61,12 @@ class RecentLosses(Query, about="losses"):
     count: int
 
 
-async def answer_find(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]]:
+async def answer_find(view: NodeView, actions: NodeActions, query: FindMessage) -> AsyncIterator[list[Row]]:
     """The notes come last: a message that leaves during the search is among them."""
-    async for rows in _search(core, query):
+    async for rows in _search(view, query):
         yield rows
-    while core.observations.read():
-        await yield_if_due()
-    core.observations.count_skipped()
-    tracer, notes = core.frontend.context.tracer, list[TraceNote]()
+    await actions.flush_traces()
+    tracer, notes = view.traces, list[TraceNote]()
     rings = (tracer.losses, tracer.timelines, tracer.sampled)
     for ring in rings:
         gaps: list[Row] = []
@@ -79,19 +78,19 @@ async def answer_find(core: NodeCore, query: FindMessage) -> AsyncIterator[list[
         yield gaps
     newest = heapq.nlargest(NOTES_MAX, notes, attrgetter("at_ms"))
     for start in range(0, len(newest), FOUND_MAX):
-        yield [_pack(core, note) for note in newest[start : start + FOUND_MAX]]
+        yield [_pack(view, note) for note in newest[start : start + FOUND_MAX]]
         await yield_if_due()
-    yield [{"node": core.node_name}, {"since_ms": max(tracer.started_ms, tracer.losses.since_ms)}]
+    yield [{"node": view.node_name}, {"since_ms": max(tracer.started_ms, tracer.losses.since_ms)}]
 
 
-def answer_losses(core: NodeCore, query: RecentLosses) -> Iterator[Row | None]:
-    yield {"node": core.node_name}
+def answer_losses(view: NodeView, query: RecentLosses) -> Iterator[Row | None]:
+    yield {"node": view.node_name}
     notes: list[TraceNote] = []
-    for _, kept in islice(_sources(core.frontend.context.tracer.losses, query), SOURCES_MAX):
+    for _, kept in islice(_sources(view.traces.losses, query), SOURCES_MAX):
         losses = [note for note in islice(reversed(kept.notes), query.count) if note.is_loss]
         notes += losses[1:]
-        yield _pack(core, losses[0]) if losses else None
-    yield from (_pack(core, note) for note in heapq.nlargest(query.count, notes, attrgetter("at_ms")))
+        yield _pack(view, losses[0]) if losses else None
+    yield from (_pack(view, note) for note in heapq.nlargest(query.count, notes, attrgetter("at_ms")))
 
 
 def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tuple[Source, SourceNotes]]:
@@ -102,17 +101,17 @@ def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tupl
             yield source, kept
 
 
-def _pack(core: NodeCore, note: TraceNote) -> Row:
-    return {"note": (core.node_name, *note._replace(details=dict(note.details), span=None))}
+def _pack(view: NodeView, note: TraceNote) -> Row:
+    return {"note": (view.node_name, *note._replace(details=dict(note.details), span=None))}
 
 
-async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]]:
+async def _search(view: NodeView, query: FindMessage) -> AsyncIterator[list[Row]]:
     ends_s, found_count = time.monotonic() + SEARCH_TIMEOUT_S, 0
-    led = {group: machine for group, machine in core.queues.items() if core.leads(group)}
+    led = view.led_machines()
 
     def weigh(uid: int) -> tuple[int, int, int]:
         """A count of -1: another node has to search the queue."""
-        record = core.metadata.topology.queue_by_uid(uid)
+        record = view.metadata.topology.queue_by_uid(uid)
         if record is None or (machine := led.get(record.group)) is None:
             return -1, 0, uid
         history = machine.history(uid)
@@ -124,29 +123,29 @@ async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]
     for _, group, uid in sorted([each for each in queues if each[0] > 0]):
         if time.monotonic() >= ends_s or found_count >= FOUND_MAX:
             break
-        found, is_whole = await _search_queue(core, group, uid, query.wanted, ends_s)
+        found, is_whole = await _search_queue(view, group, uid, query.wanted, ends_s)
         searched += [uid] if is_whole else []
         found_count += len(found)
         if found:
             yield [{"waiting": (uid, *each)} for each in found]
-    groups, moves = {uid: group for _, group, uid in queues}, core.frontend.moves
+    groups = {uid: group for _, group, uid in queues}
 
     def has_stayed(uid: int) -> bool:
-        return not moves.is_moving(uid) and uid in core.metadata.topology.uids_in(groups[uid])
+        return not view.is_in_cutover(uid) and uid in view.metadata.topology.uids_in(groups[uid])
 
     yield [{"searched": await filter_cooperatively(has_stayed, searched)}]
 
 
 async def _search_queue(
-    core: NodeCore, group: int, uid: int, wanted: str, ends_s: float
+    view: NodeView, group: int, uid: int, wanted: str, ends_s: float
 ) -> tuple[list[Any], bool]:
     """The matches, and whether it has looked at every message."""
     found, is_whole = list[Any](), True
     for state in _STATES:
-        if group not in core.queues:
+        if group not in view.queues:
             return found, False
-        history = core.queues[group].history(uid) if state == MessageState.RETAINED else None
-        offset, stream = 0, core.queues[group].stream(uid)
+        history = view.queues[group].history(uid) if state == MessageState.RETAINED else None
+        offset, stream = 0, view.queues[group].stream(uid)
         if history is not None and history.count > HISTORY_SEARCHED_MAX:
             offset = (
                 stream.offset_after(history.count - HISTORY_SEARCHED_MAX)
@@ -156,12 +155,12 @@ async def _search_queue(
             is_whole = False
         if state == MessageState.HELD and stream is not None:
             continue  # what its readers hold is retained too
-        search = local_search(core, group, uid, Filters((state,), offset=offset, known_as=wanted), None)
+        search = local_search(view, group, uid, Filters((state,), offset=offset, known_as=wanted), None)
         search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                place = _place_of(core, each)
-                if state == MessageState.READY and (reason := await _hold_reason(core, group, uid, each)):
+                place = _place_of(view, each)
+                if state == MessageState.READY and (reason := await _hold_reason(view, group, uid, each)):
                     place["held_by"] = reason
                 found.append((ids_of(each.record), place))
                 if len(found) == FOUND_MAX:
@@ -170,17 +169,17 @@ async def _search_queue(
     return found, is_whole
 
 
-async def _hold_reason(core: NodeCore, group: int, uid: int, found: FoundMessage) -> str | None:
-    record, key = core.metadata.topology.queue_by_uid(uid), None
+async def _hold_reason(view: NodeView, group: int, uid: int, found: FoundMessage) -> str | None:
+    record, key = view.metadata.topology.queue_by_uid(uid), None
     if record is not None and record.settings.key_by:
-        key = (await read_key(core, group, record.settings.key_by, found.cursor.position[3:])).key
-    machine = core.queues.get(group)
+        key = (await read_key(view, group, record.settings.key_by, found.cursor.position[3:])).key
+    machine = view.queues.get(group)
     return (
-        None if machine is None else read_hold_reason(core, machine, uid, None if key is None else crc32(key))
+        None if machine is None else read_hold_reason(view, machine, uid, None if key is None else crc32(key))
     )
 
 
-def _place_of(core: NodeCore, found: FoundMessage) -> Row:
+def _place_of(view: NodeView, found: FoundMessage) -> Row:
     state, position = found.run.state, found.cursor.position
     own: dict[MessageState, Row] = {
         MessageState.HELD: {"state": "unacked"},
@@ -191,7 +190,7 @@ def _place_of(core: NodeCore, found: FoundMessage) -> Row:
         MessageState.RETAINED: {"state": "retained", "offset": position[2]},
     }
     return own[state] | {
-        "browse_id": found.browse_id(core),
+        "browse_id": found.browse_id(view),
         "since_ms": found.ts or None,
         "redelivered": found.run.returns > 0,
     }

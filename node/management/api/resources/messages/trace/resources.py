@@ -16,13 +16,12 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.search import checked_id
-from node.management.api.resources.messages.tap import TopicPrincipal
 from node.management.api.resources.messages.trace import wording
 from node.management.api.resources.messages.trace.queries import FOUND_MAX, FindMessage, RecentLosses
 from node.management.queries import read_row
 from node.message.field_types import shown, shown_text
 from node.message.ids import MessageIds
-from node.session.access.access_control import access_error, topic_error
+from node.session.access.access_control import topic_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client import Row
 from node.session.tracing.notes import TraceNote
@@ -117,7 +116,7 @@ async def _query_nodes(request: ApiRequest, query: Query) -> tuple[dict[str, lis
     for row in (await request.node.queries.ask_all(query)).rows:
         for kind, value in row.items():
             by_kind[kind].append(value)
-    silent = set(request.node.names.values()) - set(by_kind["node"])
+    silent = set(request.view.names.values()) - set(by_kind["node"])
     return by_kind, sorted(set(map(node_name_of, silent)))
 
 
@@ -209,16 +208,15 @@ class _Visibility:
         return await self._request.decided(partial(self._allows, source, routing_key))
 
     def _allows(self, source: Source, routing_key: str | None = None) -> bool:
-        (vhost, queue, exchange), core, identity = source, self._request.node.core, self._request.identity
+        vhost, queue, exchange = source
         kind, name = ("queue", queue) if queue else ("exchange", exchange)
-        if access_error(core, identity, vhost, "read", kind=kind, name=name) is not None:
+        if not self._request.may("read", vhost, name, kind):
             return False
         if queue or routing_key is None:
             return True
         if not exchange:
-            return access_error(core, identity, vhost, "read", kind="queue", name=routing_key) is None
-        reader = TopicPrincipal(core, identity.user, identity.grant, vhost)
-        return not topic_error(reader, "read", exchange, [routing_key])
+            return self._request.may("read", vhost, routing_key)
+        return not topic_error(self._request.principal_in(vhost), "read", exchange, [routing_key])
 
     async def _show_ids(self, vhost: str, ids: MessageIds) -> Row:
         """A key may name a queue, as a dead letter's often names its source. It is then left out for strangers."""

@@ -53,7 +53,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
         key, running = _parameter_name(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")
-        until_ms = request.node.core.cluster_ms() + 1000 * body.seconds
+        until_ms = request.view.cluster_ms() + 1000 * body.seconds
         rule = Rule(vhost, name, body.exchange, body.routing_key, until_ms, request.caller.name)
         for ended, old in stored_rules(request.metadata).items():
             if ended not in running and ended != key:
@@ -101,5 +101,5 @@ def _check(name: str, body: RuleBody) -> None:
 
 
 def _active_rules(request: ApiRequest) -> dict[str, Rule]:
-    now_ms = request.node.core.cluster_ms()
+    now_ms = request.view.cluster_ms()
     return {key: rule for key, rule in stored_rules(request.metadata).items() if rule.until_ms > now_ms}

@@ -1,15 +1,17 @@
 """Describes the cluster's health for operators: readiness, whether this node may stop, and which nodes stall."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Final
 
 from cluster.membership.availability import Readiness
-from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, collapse_process_names
 from cluster.membership.stall_detector import LATE_MS
-from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health, HealthReport
-from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
+from cluster.types import METADATA_GROUP
+from node.control.alarms import blocking_shortages
 
 LINK_GRACE_MS = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
@@ -17,33 +19,68 @@ REPORT_AGE_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""
 
 
-def own_processes(membership: MembershipManager) -> list[int]:
-    """The ids of this member and of the other processes of its node."""
-    node_name = node_name_of(membership.names[membership.node])
-    return [member.id for member in membership.roster.processes_of(node_name)]
-
-
 class ClusterHealth:
-    """Formats the state of the host's failure detector and availability.
+    """`refusals`: why a peer's link is rejected, by peer, phrased to follow the peer's name."""
 
-    Args:
-        names: of all nodes, by id.
-        refusals: why a peer's link is rejected, by peer, phrased to follow the peer's name.
-    """
-
-    def __init__(
-        self,
-        health: HealthMonitor,
-        membership: MembershipManager,
-        handles: Mapping[int, Handle],
-        names: Mapping[int, str],
-        refusals: Callable[[], Mapping[int, str]],
-    ) -> None:
+    def __init__(self, host: Host, refusals: Callable[[], Mapping[int, str]]) -> None:
+        self._host, self._health, self._detector = host, host.health, host.health.detector
+        self._membership, self._names = host.membership, host.membership.names
         self._link_refusals = refusals
-        self._health = health
-        self._membership = membership
-        self._handles = handles
-        self._names = names
+        self.failures_tolerated: Final = host.health.availability.failures_tolerated
+        self.has_reported: Final = self._detector.reports_health
+        self.peer_shortages: Final = self._detector.shortages
+        self.blocking_shortages: Final = partial(blocking_shortages, host.health, host.membership)
+        self.silent_ms: Final = host.membership.lifecycle.silent_ms
+
+    def own_processes(self) -> list[int]:
+        """The ids of this member and of the other processes of its node."""
+        node_name = node_name_of(self._names[self._host.node])
+        return [member.id for member in self._host.roster.processes_of(node_name)]
+
+    def is_connected(self, peer: int) -> bool:
+        return peer in self._host.peers and self._host.peers[peer].up
+
+    def contacts(self) -> Sequence[int]:
+        """The peers that this node hears from. One that `is_connected` may still be silent."""
+        return self._detector.contacts
+
+    def silent_peers(self) -> list[int]:
+        return [node for node in self._detector.peers if node not in self._detector.contacts]
+
+    def has_majority(self) -> bool:
+        return self._health.availability.has_majority
+
+    def own_shortage(self) -> Health:
+        return self._health.shortage
+
+    def free_disk_bytes(self, node: int) -> int | None:
+        return self._membership.lifecycle.usage.free.get(node)
+
+    def quorum_critical_groups(self) -> list[int]:
+        """The groups that have no quorum without this node. A cluster of one node has none."""
+        own = set(self.own_processes())
+        if own.union(self._host.roster.ids(State.JOINING)) >= self._host.peers.keys():
+            return []
+        return [
+            int(gid)
+            for gid, group in self._host.handles.items()
+            if own.intersection(voters := group.configuration.voters)
+            and not self._detector.has_quorum(voters, without=own)
+        ]
+
+    def unserved_groups(self) -> set[int]:
+        """The groups whose lease has lapsed, and the metadata until this node serves with a committed roster."""
+        is_committed = self._host.groups[METADATA_GROUP].register.revision >= self._host.roster.revision
+        is_serving = is_committed and self._health.availability.readiness is Readiness.SERVING
+        return {*self._health.leases.lapsed, *([] if is_serving else [METADATA_GROUP])}
+
+    def readiness(self) -> tuple[Readiness, int]:
+        """With the time since which it holds."""
+        return self._health.availability.readiness, self._health.availability.since_ms
+
+    def clock_skew(self) -> tuple[int, int]:
+        """By how many milliseconds this node's clock is ahead of the others, and since when."""
+        return self._host.clock.ahead_ms, self._host.clock.ahead_since_ms
 
     @property
     def is_established(self) -> bool:
@@ -51,8 +88,9 @@ class ClusterHealth:
         member = self._membership.member
         return member is not None and member.state is not State.JOINING
 
-    def outage(self) -> Outage:
-        return Outage(self._membership, self._health.detector, self._handles, self._link_refusals())
+    def outage(self, *, with_refusals: bool = True) -> Outage:
+        refusals = self._link_refusals() if with_refusals else None
+        return Outage(self._membership, self._detector, self._host.handles, refusals)
 
     def down(self) -> tuple[str, ...]:
         """For `AlarmStatus.down`."""
@@ -60,7 +98,7 @@ class ClusterHealth:
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
-        detector = self._health.detector
+        detector = self._detector
         is_isolated = self._health.availability.readiness.is_cut_off and self.is_isolated_by_stall
         if is_isolated or detector.is_stuck(detector.node):
             return (
@@ -77,11 +115,16 @@ class ClusterHealth:
             return "starting"
         return f"does not reach the leaders of groups {groups}, or is still catching up with them"
 
+    def refused_reason(self) -> str:
+        """Why peers reject this node's links, if it has no majority."""
+        refusals = {} if self.has_majority() else self._link_refusals()
+        return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
+
     def unstoppable_reason(self) -> str | None:
         """None if the others keep their quorums without this node, or if no waiting could give them one."""
         groups = {
             gid
-            for member in own_processes(self._membership)
+            for member in self.own_processes()
             for gid in self._health.availability.groups_that_need(member)
         }
         if not groups:
@@ -89,15 +132,15 @@ class ClusterHealth:
         causes = [f"{self._names[node]} is away" for node in self.unreachable()]
         causes += [
             f"{self._names[node]} recovers its data"
-            for node in self._health.detector.contacts
-            if self._health.detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
+            for node in self._detector.contacts
+            if self._detector.reports_health(node, Health.RECOVERING) and not self._is_joining(node)
         ]
         causes += [
             f"{self._names[node]} is stalled"
-            for node in self._health.detector.contacts
-            if self._health.detector.is_stuck(node)
+            for node in self._detector.contacts
+            if self._detector.is_stuck(node)
         ]
-        text = f"{len(groups)} of {len(self._handles)} groups would have no majority without this node"
+        text = f"{len(groups)} of {len(self._host.handles)} groups would have no majority without this node"
         return f"{text}: {', '.join(causes) or 'the others do not reach each other'}"
 
     def partitions(self) -> list[str]:
@@ -109,7 +152,7 @@ class ClusterHealth:
         active = set(self._membership.roster.ids(State.ACTIVE))
         return {
             pair: since_ms
-            for pair, since_ms in self._health.detector.broken.items()
+            for pair, since_ms in self._detector.broken.items()
             if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINK_GRACE_MS
             if not any(map(self.was_recently_stalled, pair))
         }
@@ -117,7 +160,7 @@ class ClusterHealth:
     @property
     def is_isolated_by_stall(self) -> bool:
         """Whether it is this node's own slowness if it lacks contacts and leaders: a majority is still heard."""
-        detector = self._health.detector
+        detector = self._detector
         if Health.STALLED in detector.health:
             return True
         return Health.STARVED in detector.health and self._health.usual_ms() is not None
@@ -134,7 +177,7 @@ class ClusterHealth:
 
     def reports(self) -> dict[int, HealthReport]:
         """This node's own state, and the last report of each peer that may still run."""
-        detector = self._health.detector
+        detector = self._detector
         own = HealthReport(0, (), detector.health, (), detector.write_ms, detector.pause_ms)
         return {detector.node: own} | {
             node: peer.report
@@ -145,12 +188,7 @@ class ClusterHealth:
         }
 
     def unreachable(self) -> list[int]:
-        contacts = self._health.detector.contacts
-        return [
-            node
-            for node in self._health.detector.peers
-            if node not in contacts and not self._is_joining(node)
-        ]
+        return [node for node in self.silent_peers() if not self._is_joining(node)]
 
     def _is_joining(self, node: int) -> bool:
         return self._membership.roster.members[node].state is State.JOINING

@@ -1,16 +1,20 @@
-"""Lets `warren drain` learn its outcome from a node that is itself being drained.
-
-Such a node ends once it is removed, and to the command that looks like a crash. So while a command polls it, the node
-leaves after the others that the command waits for, and ends only when it has answered once more.
-"""
+"""All that management does to its own node directly. What it commits in a group goes through administration.py."""
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
+from functools import partial
+from typing import Final
 
 from cluster.cluster_time import Clock
 from cluster.membership.manager import MembershipManager
+from cluster.recovery import coordinator, participant
 from cluster.roster import State
+from node.control.recovery import repairs
+from node.core import NodeCore
+from node.protocols.mqtt.session.service import MqttService
+from node.session.faults import REQUEST
+from node.system.cooperative import yield_if_due
 
 POLL_TIMEOUT_S = 5.0
 """A command that has not polled for so long has gone."""
@@ -20,7 +24,46 @@ LINGER_S = 1.0
 """After the answer: other commands poll too, and one may run in this node's container."""
 
 
+class NodeActions:
+    """`wake` makes the driver take a turn."""
+
+    def __init__(self, core: NodeCore, wake: Callable[[], None]) -> None:
+        self._core, self._wake = core, wake
+        self.drain_watch: Final = DrainWatch(core.host.membership, core.host.clock)
+        self.place_queue: Final = core.place
+        self.read_tap: Final = core.frontend.context.taps.read
+        self.report_fault: Final = partial(core.frontend.context.faults.report, REQUEST)
+        self.note_standby_instants: Final = core.standby_reports.note
+        self.plan_recovery: Final = partial(coordinator.survey, core.survivor)
+        self.recover: Final = partial(coordinator.recover, core.survivor, repairs=repairs)
+
+    def close_connection(self, conn: int, reason: str) -> None:
+        self._core.frontend.close(conn, reason)
+        self._wake()
+
+    def take_recovery_step(self, step: participant.RecoveryStep) -> participant.Reply:
+        reply = participant.run_step(self._core.survivor, step, repairs)
+        self._wake()
+        return reply
+
+    async def flush_traces(self) -> None:
+        """Turn all that the replicas have observed so far into trace records."""
+        while self._core.observations.read():
+            await yield_if_due()
+        self._core.observations.count_skipped()
+
+    def mqtt_service(self) -> MqttService:
+        """For a request that acts as an MQTT client."""
+        return self._core.service(MqttService)
+
+
 class DrainWatch:
+    """Lets `warren drain` learn its outcome from a node that is itself being drained.
+
+    Such a node ends once it is removed, and to the command that looks like a crash. So while a command polls it, the
+    node leaves after the others that the command waits for, and ends only when it has answered once more.
+    """
+
     def __init__(self, membership: MembershipManager, clock: Clock) -> None:
         self._membership = membership
         self._clock = clock
