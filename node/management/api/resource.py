@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
+from node.broker.version import Behaviour
 from node.management.api.request import Tag
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import Listing
@@ -77,9 +78,13 @@ class Resource:
         serves_retired: none of its methods changes messages or definitions, so a retired cluster allows them all.
         operation: the OpenAPI operation id without its method; by default the name of the class. Generated clients
             depend on it, so a class that is renamed gives its old name here.
+
+    `required_versions` has, by method, what the cluster must have reached before the handler runs. A handler whose own
+    refusals come first, or whose input decides it, calls `ApiRequest.require`.
     """
 
     registered: ClassVar[list["Resource"]] = []
+    required_versions: ClassVar[Mapping[str, Behaviour]] = {}
     parts: ClassVar[tuple[str, ...]]
     read_tag: ClassVar[Tag]
     write_tag: ClassVar[Tag]

@@ -249,6 +249,8 @@ def _path_segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
 
 async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
     await request.load_vhost_access()
+    if version := resource.required_versions.get(request.method):
+        await request.require(version)
     handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
     with suppress(QueueMovedError):
         return await handler(request)

@@ -1,7 +1,7 @@
 """`/api/vhosts`: virtual hosts."""
 
 from collections.abc import Sequence
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from pydantic import BeforeValidator
 
@@ -111,9 +111,10 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
 class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write_tag=Tag.ADMINISTRATOR):
     """Deletion protection of a virtual host."""
 
+    required_versions: ClassVar = {"POST": Capability.DEFINITIONS}
+
     async def post(self, request: ApiRequest) -> None:
         """Enable it."""
-        await request.require(Capability.DEFINITIONS)
         vhost = request.vhost
         await request.change(
             f"vhost {vhost!r}: protected from deletion",

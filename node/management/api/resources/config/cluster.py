@@ -1,6 +1,6 @@
 """The cluster name, feature flags, and stubs for RabbitMQ features that tools poll."""
 
-from typing import Any
+from typing import Any, ClassVar
 
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import CLUSTER_NAME
@@ -31,6 +31,8 @@ class ClusterNameBody(Model):
 class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
     """The cluster's display name."""
 
+    required_versions: ClassVar = {"PUT": Capability.PARAMETERS}
+
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get it."""
         return {"name": display_name(request.node)}
@@ -38,7 +40,6 @@ class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
     @takes(ClusterNameBody)
     async def put(self, request: ApiRequest) -> None:
         """Set it, also for AMQP clients. The setting `cluster_name`, by which nodes know their cluster, stays."""
-        await request.require(Capability.PARAMETERS)
         name = request.body(ClusterNameBody).name
         await request.change(
             f"cluster name: {name!r}",

@@ -10,7 +10,7 @@ import json
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from pydantic import Field
 
@@ -84,6 +84,7 @@ class OnePolicy(
 ):
     """One policy."""
 
+    required_versions: ClassVar = {"PUT": Capability.POLICIES, "DELETE": Capability.POLICIES}
     is_operator = False
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
@@ -93,7 +94,6 @@ class OnePolicy(
     @takes(PolicyBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Create or replace it. Omitted fields get their defaults."""
-        await request.require(Capability.POLICIES)
         vhost, name = request.vhost, request["policy"]
         body, proposal = await _validated_proposal(request, is_operator=self.is_operator)
         command: Command = partial(
@@ -110,7 +110,6 @@ class OnePolicy(
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete the policy."""
-        await request.require(Capability.POLICIES)
         vhost, name = request.vhost, request["policy"]
         async with warn_of_consequences(request, _deletion_proposal(request, is_operator=self.is_operator)):
             await request.change(
