@@ -23,7 +23,7 @@ def find_conflicts(arguments: Arguments) -> Iterator[Conflict]:
     given = {
         name: value
         for name in ("x-order-by", "x-fair-by", "x-max-priority", *PER_KEY_LIMIT_ARGUMENTS)
-        if (value := arguments.get(name)) and QUEUE_ARGUMENTS[name].check(value, arguments) is None
+        if (value := arguments.get(name)) and QUEUE_ARGUMENTS[name].values.check(value, arguments) is None
     }
     key = next((name for name in ("x-order-by", "x-fair-by") if name in given), "")
     if not key:

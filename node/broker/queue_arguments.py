@@ -2,13 +2,14 @@
 
 The metadata machine checks declarations by this table. The queue machine and sessions read from it what the arguments
 mean. A check returns the Erlang term that RabbitMQ writes into the text of its 406. Limits, order and texts are those
-of RabbitMQ 4.x (rabbit_amqqueue:declare_args).
+of RabbitMQ 4.x (rabbit_amqqueue:declare_args). docs/internals/queue-arguments.md says how to add a row.
 """
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
+from enum import Enum, IntEnum, auto
 from functools import cached_property, lru_cache
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from node.broker.argument_tables import (
     CACHED_BYTES_MAX,
@@ -21,7 +22,7 @@ from node.broker.argument_tables import (
 )
 from node.broker.attempts import FAILURES_MASK, RETURNS_MASK
 from node.broker.priorities import FIRST_LOW_LANE
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import AmqpError
 from node.message.field_types import type_name
 
@@ -40,7 +41,6 @@ BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 COLOCATE = "x-colocate"
 DEDUPLICATION_ARGUMENT = "x-message-deduplication"
-UNIQUE_UNTIL = "x-unique-until"
 UNLIMITED_RETURNS = "x-unlimited-returns"
 DISCONNECTED_TIMEOUT = "x-consumer-disconnected-timeout"
 GROUP_NAME_SIZE_MAX = 255
@@ -102,14 +102,6 @@ def _check_text(value: Any, _: Arguments) -> str | None:
     return None if isinstance(value, str) else f"{{unacceptable_type,{type_name(value)}}}"
 
 
-def _one_of(*allowed: str, otherwise: str) -> Check:
-    def check(value: Any, arguments: Arguments) -> str | None:
-        error = otherwise.format(value=value)
-        return _check_text(value, arguments) or (None if value in allowed else error)
-
-    return check
-
-
 def _check_dead_letter_key(value: Any, arguments: Arguments) -> str | None:
     alone = "x-dead-letter-exchange" not in arguments
     return _check_text(value, arguments) or ("routing_key_but_no_dlx_defined" if alone else None)
@@ -138,11 +130,6 @@ def age_ms(text: str) -> int:
 
 def _check_retention(value: Any, arguments: Arguments) -> str | None:
     return _check_text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
-
-
-def _with_error_text(check: Check, expected: str) -> Check:
-    """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
-    return lambda value, arguments: check(value, arguments) and f'"expected {expected}"'
 
 
 def _check_lenient_boolean(value: Any, _: Arguments) -> str | None:
@@ -201,145 +188,291 @@ def _check_filter_size(value: Any, arguments: Arguments) -> str | None:
     return _check_not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
 
 
-_COUNT_CHECK = _with_error_text(_check_positive, "an integer from 1; for no limit, leave it out")
-_KEY_SOURCE_CHECK = _with_error_text(_check_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
-_DEDUP_WINDOW_CHECK = _with_error_text(_check_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
-_BOOLEAN_CHECK = _with_error_text(_check_boolean, "true or false")
-_TIMEOUT_ACTION_CHECK = _one_of("cancel", "release", otherwise='"expected cancel or release"')
-_UNIQUE_UNTIL_CHECK = _one_of("acked", "delivered", otherwise='"expected acked or delivered"')
-_DLX_STRATEGY_CHECK = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
-_OVERFLOW_CHECK = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
-_QUEUE_MODE_CHECK = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
-_QUEUE_TYPE_CHECK = _one_of("classic", "quorum", "stream", otherwise="\"unsupported queue type '{value}'\"")
-_LEADER_LOCATOR_CHECK = _one_of(
+# --- kinds of values ---------------------------------------------------------------------------------
+
+
+def _rank_number(value: Any) -> int | None:
+    return value if isinstance(value, int) and value >= 0 else None
+
+
+def _rank_age(value: Any) -> int | None:
+    return (age_ms(value) or None) if isinstance(value, str) else None
+
+
+def _rank_rate(value: Any) -> int | None:
+    return (-rate_interval_ns(value) or None) if isinstance(value, str) else None
+
+
+class Values(NamedTuple):
+    """What an argument takes. `kind` chooses its field in the management page, and `text` is for the reference."""
+
+    check: Check
+    kind: Literal["count", "bytes", "ms", "text", "exchange", "choice", "boolean"]
+    text: str = ""
+    choices: tuple[str, ...] = ()
+    rank: Callable[[Any], int | None] = _rank_number  # lower for a stricter limit, and None for no limit
+
+    def expecting(self, expected: str) -> "Values":
+        """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
+        return self._replace(check=lambda *given: self.check(*given) and f'"expected {expected}"')
+
+
+def _one_of(*allowed: str, otherwise: str) -> Values:
+    def check(value: Any, arguments: Arguments) -> str | None:
+        error = otherwise.format(value=value)
+        return _check_text(value, arguments) or (None if value in allowed else error)
+
+    return Values(check, "choice", choices=allowed)
+
+
+_LENGTH = Values(_check_not_negative, "count", "messages, from 0")
+_POSITIVE = Values(_check_positive, "count", "a number, from 1")
+_COUNT = _POSITIVE.expecting("an integer from 1; for no limit, leave it out")
+_FAILURES = Values(_check_integer, "count", "failures; negative for no limit")
+_PRIORITY = Values(_check_priority, "count", f"0 to {PRIORITY_MAX}")
+_DEDUP_IDS = Values(_check_dedup_max, "count", f"ids, 1 to {DEDUP_IDS_MAX:,}")
+_OFFSET = Values(_check_initial_offset, "count", "the offset of the first message, up to 2^60")
+_QUEUE_VERSION = Values(_check_queue_version, "count", "1 or 2")
+_BYTES = Values(_check_not_negative, "bytes", "bytes of bodies, from 0")
+_FILTER_SIZE = Values(_check_filter_size, "bytes", "16 to 255")
+_TIME = Values(_check_milliseconds, "ms", "0 to ten years")
+_EXPIRY = Values(_check_expires, "ms", "1 to ten years")
+_TIMEOUT = Values(_check_not_negative, "ms", "a time; 0 for none")
+_MAX_AGE = Values(_check_max_age, "text", "an age", rank=_rank_age)
+_RETENTION = _MAX_AGE._replace(check=_check_retention)
+_AGE = _MAX_AGE.expecting("a time with its unit, such as 30s, 10m, 12h or 7D")
+_RATE = Values(_check_rate, "text", "a rate", rank=_rank_rate)
+_TEXT = Values(_check_text, "text", "a text")
+_EXCHANGE = Values(_check_text, "exchange", 'an exchange, or `""` for the default exchange')
+_ROUTING_KEY = Values(_check_dead_letter_key, "text", "a routing key")
+_GROUP_NAME = Values(_check_group_name, "text", f"a name of up to {GROUP_NAME_SIZE_MAX} characters")
+_ORDER_KEY = Values(_check_order_by, "text", f"`{BY_ROUTING_KEY}`, `{BY_HEADER}NAME`, `{BY_GROUP_ID}`")
+_KEY = _ORDER_KEY.expecting(f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
+_RABBITMQ_BOOLEAN = Values(_check_boolean, "boolean", choices=("true", "false"))
+_BOOLEAN = _RABBITMQ_BOOLEAN.expecting("true or false")
+_LENIENT_BOOLEAN = _BOOLEAN._replace(check=_check_lenient_boolean)
+_TIMEOUT_ACTION = _one_of("cancel", "release", otherwise='"expected cancel or release"')
+_UNIQUE_UNTIL = _one_of("acked", "delivered", otherwise='"expected acked or delivered"')
+_DLX_STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
+_OVERFLOW = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
+_QUEUE_MODE = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
+_QUEUE_TYPE = _one_of("classic", "quorum", "stream", otherwise="\"unsupported queue type '{value}'\"")
+_LOCATOR = _one_of(
     "client-local", "balanced", "random", "least-leaders", otherwise="invalid_queue_locator_arg"
 )
-_RETRY_TYPE_CHECK = _one_of("disabled", "all", "failed", "returned", otherwise="invalid_delayed_retry_type")
+_RETRY_TYPE = _one_of("disabled", "all", "failed", "returned", otherwise="invalid_delayed_retry_type")
 
 
 # --- the table ---------------------------------------------------------------------------------------
 
 
-class QueueArgument(NamedTuple):
-    """One argument.
+class ByPolicy(IntEnum):
+    """Which policies may set an argument. Each answer includes the ones before it."""
 
-    Args:
-        setting: the field of `Settings` that it sets. Empty: the argument is kept and compared, but has no effect.
-        by_policy: a policy may set it, too.
-        online: it may change while the queue runs.
-        streams_only: only streams have it. A queue that is declared with it is refused.
-        since: before this version it is an unknown argument: stored, but neither checked nor compared, and without
-            effect.
-    """
+    NO = 0
+    ORDINARY = 1
+    OPERATOR = 2
+    LIMIT = 3  # of several values the strictest wins, by `Values.rank`
+
+
+class Change(Enum):
+    """Whether an operator can change an argument of a running queue."""
+
+    LIVE = auto()
+    REFUSED = auto()
+
+
+class InStreams(Enum):
+    """What a stream does with an argument."""
+
+    REFUSED = auto()  # and a policy with this key passes streams by
+    IGNORED = auto()
+    UNCOMPARED = auto()  # it acts, and a redeclaration may differ in it
+    COMPARED = auto()  # it acts, and `Redeclared` applies
+    ONLY = auto()  # like `COMPARED`, and other queues refuse it
+    ONLY_IGNORED = auto()  # like `IGNORED`, and other queues refuse it
+
+
+class Redeclared(IntEnum):
+    """The version from which a redeclaration may differ in an argument. The queue keeps its first value."""
+
+    SAME = 1 << 32  # no version is so high
+    ANY = 0
+    ANY_SINCE_0_3 = Behaviour.RELEASE_0_3
+    ANY_SINCE_0_4 = Behaviour.RELEASE_0_4
+
+
+class Older(Enum):
+    """What an upgrade makes of a value that a queue was declared with while the argument had no effect."""
+
+    ACTS = auto()
+    DORMANT = auto()  # only up to release 1.1, because `QueueRecord.declared_in` tells no later ones apart
+
+
+class QueueArgument(NamedTuple):
+    """One argument. No field has a default, so a new row must answer every question."""
 
     name: str
-    check: Check
-    setting: str = ""
-    by_policy: bool = False
-    online: bool = False
-    streams_only: bool = False
-    since: int = 0
+    values: Values
+    setting: str  # the field of `Settings` that it sets. Empty: it is checked and kept, but has no effect
+    since: int  # before this version it is stored, but neither checked nor compared, and has no effect
+    by_policy: ByPolicy
+    change: Change
+    in_streams: InStreams
+    redeclared: Redeclared
+    in_older_queues: Older
+    default: str  # in the words of the reference
+    hint: str  # what it does, for the management page
+
+    @property
+    def is_streams_only(self) -> bool:
+        return self.in_streams in (InStreams.ONLY, InStreams.ONLY_IGNORED)
 
 
-def _changeable_argument(name: str, check: Check, setting: str, since: int = 0) -> QueueArgument:
-    """An argument that a policy may set, and that may change while the queue runs."""
-    return QueueArgument(name, check, setting, by_policy=True, online=True, since=since)
-
-
-# The order is RabbitMQ's. If several arguments are wrong, the error names the first one in this order.
-QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
-    row.name: row
-    for row in (
-        _changeable_argument("x-expires", _check_expires, "expires_ms"),
-        _changeable_argument("x-message-ttl", _check_milliseconds, "ttl_ms"),
-        _changeable_argument("x-dead-letter-exchange", _check_text, "dead_letter_exchange"),
-        _changeable_argument("x-dead-letter-routing-key", _check_dead_letter_key, "dead_letter_routing_key"),
-        _changeable_argument("x-dead-letter-strategy", _DLX_STRATEGY_CHECK, "dead_letter_strategy"),
-        _changeable_argument("x-max-length", _check_not_negative, "length_max"),
-        _changeable_argument("x-max-length-bytes", _check_not_negative, "bytes_max"),
-        QueueArgument("x-max-in-memory-length", _check_not_negative, by_policy=True),
-        QueueArgument("x-max-in-memory-bytes", _check_not_negative, by_policy=True),
-        QueueArgument("x-max-priority", _check_priority, "priority_max"),
-        _changeable_argument("x-overflow", _OVERFLOW_CHECK, "overflow"),
-        QueueArgument("x-queue-mode", _QUEUE_MODE_CHECK, by_policy=True),
-        QueueArgument("x-queue-version", _check_queue_version, by_policy=True),
-        QueueArgument("x-single-active-consumer", _check_boolean, "single_active"),
-        QueueArgument("x-queue-type", _QUEUE_TYPE_CHECK, "type"),
-        QueueArgument("x-quorum-initial-group-size", _check_positive),
-        QueueArgument("x-quorum-target-group-size", _check_positive, by_policy=True),
-        QueueArgument("x-max-age", _check_max_age, "max_age", by_policy=True, online=True, streams_only=True),
-        QueueArgument(
-            "x-stream-max-segment-size-bytes", _check_not_negative, by_policy=True, streams_only=True
-        ),
-        QueueArgument("x-stream-filter-size-bytes", _check_filter_size, streams_only=True),
-        QueueArgument("x-initial-cluster-size", _check_positive, streams_only=True),
-        QueueArgument("x-queue-leader-locator", _LEADER_LOCATOR_CHECK, by_policy=True),
-        _changeable_argument("x-delivery-limit", _check_integer, "delivery_limit"),
-        QueueArgument("x-consumer-timeout", _check_not_negative, "consumer_timeout_ms", by_policy=True),
-        QueueArgument(DISCONNECTED_TIMEOUT, _check_not_negative, "disconnected_timeout_ms", by_policy=True),
-        QueueArgument("x-delayed-retry-type", _RETRY_TYPE_CHECK, "retry_type", by_policy=True),
-        QueueArgument("x-delayed-retry-min", _check_milliseconds, "retry_ms", by_policy=True),
-        QueueArgument("x-delayed-retry-max", _check_milliseconds, "retry_max_ms", by_policy=True),
-        QueueArgument("x-member-placement-tag", _check_text),
-        _changeable_argument("x-order-by", _check_order_by, "order_by", Behaviour.RELEASE_0_5),
-        _changeable_argument("x-retain-acked", _check_retention, "retain_acked", Behaviour.RELEASE_0_5),
-        _changeable_argument(
-            "x-retain-acked-bytes", _check_not_negative, "history_bytes_max", Behaviour.RELEASE_1_0
-        ),
-        _changeable_argument("x-stuck-after", _check_milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
-        _changeable_argument(COLOCATE, _check_group_name, "colocate", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-delivery-rate", _check_rate, "delivery_rate", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-max-unacked", _COUNT_CHECK, "unacked_max", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-fair-by", _KEY_SOURCE_CHECK, "fair_by", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-key-max-unacked", _COUNT_CHECK, "key_unacked_max", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-key-delivery-rate", _check_rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
-        _changeable_argument(
-            "x-quorum-priorities",
-            _with_error_text(_check_boolean, "true or false"),
-            "has_quorum_priorities",
-            Behaviour.RELEASE_1_1,
-        ),
-        _changeable_argument(
-            "x-consumer-timeout-action", _TIMEOUT_ACTION_CHECK, "timeout_action", Behaviour.RELEASE_1_1
-        ),
-        QueueArgument(
-            INITIAL_OFFSET,
-            _check_initial_offset,
-            "initial_offset",
-            streams_only=True,
-            since=Behaviour.RELEASE_1_1,
-        ),
-        _changeable_argument("x-dedup-window", _DEDUP_WINDOW_CHECK, "dedup_window", Behaviour.RELEASE_1_1),
-        _changeable_argument("x-dedup-max", _check_dedup_max, "dedup_ids_max", Behaviour.RELEASE_1_1),
-        _changeable_argument(
-            DEDUPLICATION_ARGUMENT, _check_lenient_boolean, "is_unique", Behaviour.RELEASE_1_1
-        ),
-        _changeable_argument(
-            UNLIMITED_RETURNS, _BOOLEAN_CHECK, "has_unlimited_returns", Behaviour.RELEASE_1_1
-        ),
-        _changeable_argument(UNIQUE_UNTIL, _UNIQUE_UNTIL_CHECK, "unique_until", Behaviour.RELEASE_1_2),
+def _no_effect(
+    name: str, values: Values, policy: ByPolicy, streams: InStreams, again: Redeclared
+) -> QueueArgument:
+    return QueueArgument(
+        name, values, "", _ALWAYS, policy, Change.REFUSED, streams, again, Older.ACTS, "", ""
     )
-}
+
+
+_ALWAYS = 0
+"""The `since` of RabbitMQ's arguments. An export warns of all others."""
+# The order is RabbitMQ's, and new rows go last. If several arguments are wrong, the error names the first one.
+_ROWS = (
+    QueueArgument("x-expires", _EXPIRY, "expires_ms", _ALWAYS,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="never",
+        hint="Milliseconds until an unused queue is deleted."),
+    QueueArgument("x-message-ttl", _TIME, "ttl_ms", _ALWAYS,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="Milliseconds until a message expires."),
+    QueueArgument("x-dead-letter-exchange", _EXCHANGE, "dead_letter_exchange", _ALWAYS,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="Receives the queue's dead letters. amq.default routes by queue name."),
+    QueueArgument("x-dead-letter-routing-key", _ROUTING_KEY, "dead_letter_routing_key", _ALWAYS,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="the message's keys",
+        hint="Replaces the routing key of dead letters. If empty, they keep theirs."),
+    QueueArgument("x-dead-letter-strategy", _DLX_STRATEGY, "dead_letter_strategy", _ALWAYS,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`at-most-once`",
+        hint="With at-least-once, dead letters are kept until a queue accepts them."),
+    QueueArgument("x-max-length", _LENGTH, "length_max", _ALWAYS,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="Maximum number of ready messages."),
+    QueueArgument("x-max-length-bytes", _BYTES, "bytes_max", _ALWAYS,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="Maximum size of all ready messages, or of all in a stream."),
+    _no_effect("x-max-in-memory-length", _LENGTH, ByPolicy.OPERATOR, InStreams.REFUSED, Redeclared.SAME),
+    _no_effect("x-max-in-memory-bytes", _BYTES, ByPolicy.OPERATOR, InStreams.REFUSED, Redeclared.SAME),
+    QueueArgument("x-max-priority", _PRIORITY, "priority_max", _ALWAYS,
+        ByPolicy.NO, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="0",
+        hint="The highest priority that counts."),
+    QueueArgument("x-overflow", _OVERFLOW, "overflow", _ALWAYS,
+        ByPolicy.OPERATOR, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`drop-head`",
+        hint="What a full queue does."),
+    _no_effect("x-queue-mode", _QUEUE_MODE, ByPolicy.ORDINARY, InStreams.REFUSED, Redeclared.SAME),
+    _no_effect("x-queue-version", _QUEUE_VERSION, ByPolicy.OPERATOR, InStreams.REFUSED, Redeclared.SAME),
+    QueueArgument("x-single-active-consumer", _RABBITMQ_BOOLEAN, "single_active", _ALWAYS,
+        ByPolicy.NO, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`false`",
+        hint="Only one consumer is served at a time."),
+    QueueArgument("x-queue-type", _QUEUE_TYPE, "type", _ALWAYS,
+        ByPolicy.NO, Change.REFUSED, InStreams.UNCOMPARED, Redeclared.ANY_SINCE_0_3, Older.ACTS, default="`classic`",
+        hint="Classic and quorum queues differ only in x-delivery-count and some texts."),
+    _no_effect("x-quorum-initial-group-size", _POSITIVE, ByPolicy.NO, InStreams.REFUSED, Redeclared.SAME),
+    _no_effect("x-quorum-target-group-size", _POSITIVE, ByPolicy.ORDINARY, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4),
+    QueueArgument("x-max-age", _MAX_AGE, "max_age", _ALWAYS,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.ONLY, Redeclared.SAME, Older.ACTS, default="none",
+        hint="How long a stream keeps a message, such as 12h or 7D."),
+    _no_effect("x-stream-max-segment-size-bytes", _BYTES, ByPolicy.ORDINARY, InStreams.ONLY, Redeclared.SAME),
+    _no_effect("x-stream-filter-size-bytes", _FILTER_SIZE, ByPolicy.NO, InStreams.ONLY_IGNORED, Redeclared.SAME),
+    _no_effect("x-initial-cluster-size", _POSITIVE, ByPolicy.NO, InStreams.ONLY, Redeclared.SAME),
+    _no_effect("x-queue-leader-locator", _LOCATOR, ByPolicy.ORDINARY, InStreams.COMPARED, Redeclared.SAME),
+    QueueArgument("x-delivery-limit", _FAILURES, "delivery_limit", _ALWAYS,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="How often a delivery may fail."),
+    QueueArgument("x-consumer-timeout", _TIMEOUT, "consumer_timeout_ms", _ALWAYS,
+        ByPolicy.ORDINARY, Change.REFUSED, InStreams.UNCOMPARED, Redeclared.ANY_SINCE_0_4, Older.ACTS, default="none",
+        hint="Milliseconds that a consumer may leave a message unacked."),
+    QueueArgument(DISCONNECTED_TIMEOUT, _TIMEOUT, "disconnected_timeout_ms", _ALWAYS,
+        ByPolicy.ORDINARY, Change.REFUSED, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4, Older.DORMANT, default="0",
+        hint="Milliseconds until the unacked messages of a lost node are requeued."),
+    QueueArgument("x-delayed-retry-type", _RETRY_TYPE, "retry_type", _ALWAYS,
+        ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`disabled`",
+        hint="Which requeued messages are delayed before redelivery."),
+    QueueArgument("x-delayed-retry-min", _TIME, "retry_ms", _ALWAYS,
+        ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="0",
+        hint="Backoff in milliseconds, multiplied by the number of requeues."),
+    QueueArgument("x-delayed-retry-max", _TIME, "retry_max_ms", _ALWAYS,
+        ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="the minimum",
+        hint="Maximum backoff in milliseconds."),
+    _no_effect("x-member-placement-tag", _TEXT, ByPolicy.NO, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4),
+    QueueArgument("x-order-by", _ORDER_KEY, "order_by", Behaviour.RELEASE_0_5,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="routing-key, group-id or header:NAME. The messages of one key are processed one at a time, in order."),
+    QueueArgument("x-retain-acked", _RETENTION, "retain_acked", Behaviour.RELEASE_0_5,
+        ByPolicy.OPERATOR, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="How long acknowledged messages are kept for a replay, such as 24h. An operator policy only shortens it."),
+    QueueArgument("x-retain-acked-bytes", _BYTES, "history_bytes_max", Behaviour.RELEASE_1_0,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
+        hint="Maximum size of the acknowledged messages that are kept."),
+    QueueArgument("x-stuck-after", _TIME, "stuck_after_ms", Behaviour.RELEASE_1_1,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.UNCOMPARED, Redeclared.SAME, Older.ACTS,
+        default="60,000; 0 for never", hint="Time without progress until a consumer counts as stuck. 0 means never."),
+    QueueArgument(COLOCATE, _GROUP_NAME, "colocate", Behaviour.RELEASE_1_1,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.UNCOMPARED, Redeclared.ANY, Older.ACTS, default="none",
+        hint="Queues with the same name here stay in one shard, so transactions over them are atomic."),
+    QueueArgument("x-delivery-rate", _RATE, "delivery_rate", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="Most deliveries to all consumers together, such as 20/s or 600/m."),
+    QueueArgument("x-max-unacked", _COUNT, "unacked_max", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="Most unacked messages of all consumers together."),
+    QueueArgument("x-fair-by", _KEY, "fair_by", Behaviour.RELEASE_1_1,
+        ByPolicy.OPERATOR, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="routing-key, group-id or header:NAME. The key with the fewest unacked messages is served next."),
+    QueueArgument("x-key-max-unacked", _COUNT, "key_unacked_max", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="Most unacked messages for each key. Needs fair-by."),
+    QueueArgument("x-key-delivery-rate", _RATE, "key_delivery_rate", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="Most deliveries for each key, such as 20/s. Needs fair-by or order-by."),
+    QueueArgument("x-quorum-priorities", _BOOLEAN, "has_quorum_priorities", Behaviour.RELEASE_1_1,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="`false`",
+        hint="Strict priorities from 0 to 31, with 4 as the default."),
+    QueueArgument("x-consumer-timeout-action", _TIMEOUT_ACTION, "timeout_action", Behaviour.RELEASE_1_1,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="`cancel`",
+        hint="With release, an AMQP 1.0 receiver keeps its link after a timeout."),
+    QueueArgument(INITIAL_OFFSET, _OFFSET, "initial_offset", Behaviour.RELEASE_1_1,
+        ByPolicy.NO, Change.REFUSED, InStreams.ONLY, Redeclared.SAME, Older.DORMANT, default="0",
+        hint="The offset of a stream's first message."),
+    QueueArgument("x-dedup-window", _AGE, "dedup_window", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.DORMANT, default="none",
+        hint="How long an x-dedup-id is remembered, such as 10m."),
+    QueueArgument("x-dedup-max", _DEDUP_IDS, "dedup_ids_max", Behaviour.RELEASE_1_1,
+        ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.DORMANT,
+        default="8,192; with a window 1,000,000", hint="Most x-dedup-id values that are remembered."),
+    QueueArgument(DEDUPLICATION_ARGUMENT, _LENIENT_BOOLEAN, "is_unique", Behaviour.RELEASE_1_1,
+        ByPolicy.OPERATOR, Change.LIVE, InStreams.REFUSED, Redeclared.ANY, Older.DORMANT, default="`false`",
+        hint="Drops a message while another with its x-deduplication-header is in the queue."),
+    QueueArgument(UNLIMITED_RETURNS, _BOOLEAN, "has_unlimited_returns", Behaviour.RELEASE_1_1,
+        ByPolicy.OPERATOR, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT,
+        default="`true` with the retry type `returned`",
+        hint="A nack does not count towards the delivery limit, as in RabbitMQ 4.3."),
+    QueueArgument("x-unique-until", _UNIQUE_UNTIL, "unique_until", Behaviour.RELEASE_1_2,
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`acked`",
+        hint="With delivered, a job can be queued again while it runs. Needs message-deduplication."),
+)  # fmt: skip
+QUEUE_ARGUMENTS = {row.name: row for row in _ROWS}
+LIMIT_SORT_KEYS = {row.name: row.values.rank for row in _ROWS if row.by_policy is ByPolicy.LIMIT}
+REFUSED_BY_STREAMS = frozenset(row.name for row in _ROWS if row.in_streams is InStreams.REFUSED)
 STREAM_SETTINGS = frozenset(
-    {"x-queue-type", "x-max-age", "x-max-length-bytes", "x-consumer-timeout", "x-stuck-after", COLOCATE}
-    | {"x-dedup-window", "x-dedup-max", INITIAL_OFFSET}
+    row.name for row in _ROWS if row.setting and row.in_streams not in (InStreams.REFUSED, InStreams.IGNORED)
 )
 """The arguments that have an effect on a stream."""
-REFUSED_BY_STREAMS = frozenset(
-    {name for name, row in QUEUE_ARGUMENTS.items() if not row.streams_only}
-    - STREAM_SETTINGS
-    - {
-        "x-queue-leader-locator",
-        "x-quorum-target-group-size",
-        DISCONNECTED_TIMEOUT,
-        "x-member-placement-tag",
-    }
-)
-DORMANT_IN_OLD_QUEUES = frozenset(
-    {name for name, row in QUEUE_ARGUMENTS.items() if row.since == Behaviour.RELEASE_1_1}
-    - {"x-stuck-after", COLOCATE}
-) | {DISCONNECTED_TIMEOUT}
+DORMANT_IN_OLD_QUEUES = frozenset(row.name for row in _ROWS if row.in_older_queues is Older.DORMANT)
 """These can cost messages. So if a queue was declared with them before release 1.1, they stay without effect."""
+OLD_QUEUE_VERSION = Behaviour.RELEASE_1_0
+"""The last version that declares such a queue."""
 
 
 @lru_cache(CACHED_TABLES_MAX)
@@ -371,7 +504,7 @@ def known_arguments(version: int) -> dict[str, QueueArgument]:
     if version < Behaviour.RELEASE_1_1:
         known[DISCONNECTED_TIMEOUT] = known[DISCONNECTED_TIMEOUT]._replace(setting="")
     if version == Behaviour.RELEASE_0_5:
-        known["x-order-by"] = known["x-order-by"]._replace(check=_check_order_by_before_1_0)
+        known["x-order-by"] = known["x-order-by"]._replace(values=Values(_check_order_by_before_1_0, "text"))
     return known
 
 
@@ -379,8 +512,8 @@ def version_needed_for(arguments: Mapping[str, Any]) -> Behaviour:
     """The version from which a policy or an online change may have these arguments."""
     since = [QUEUE_ARGUMENTS[name].since for name in arguments if name in QUEUE_ARGUMENTS]
     if arguments.get("x-order-by") == BY_GROUP_ID:
-        since.append(Behaviour.RELEASE_1_0)
-    return Behaviour(max([Behaviour.RELEASE_0_3, *since]))
+        since.append(Capability.GROUP_ID_KEYS)
+    return Behaviour(max([Capability.POLICIES, *since]))
 
 
 # --- what the arguments mean -------------------------------------------------------------------------
@@ -388,87 +521,48 @@ def version_needed_for(arguments: Mapping[str, Any]) -> Behaviour:
 
 @dataclass(frozen=True)
 class Settings:
-    """What the arguments of a queue mean for its messages.
-
-    Args:
-        type: classic, quorum or stream. The first two differ only in x-delivery-count and some texts.
-        ttl_ms: time to live of each message, -1: none.
-        expires_ms: the queue ends when nobody has used it for so long, 0: never.
-        length_max: most ready messages, -1: no limit.
-        bytes_max: most bytes of ready bodies, -1: no limit.
-        overflow: what a full queue does.
-        dead_letter_exchange: the exchange that gets the dead letters. None: they are dropped.
-        dead_letter_routing_key: the routing key of dead letters. None: each keeps its own.
-        dead_letter_strategy: at-least-once: if no queue takes a dead letter, it waits until one does.
-        priority_max: the highest priority that counts, 0: all messages are equal.
-        has_quorum_priorities: see priorities.py. Then `priority_max` is 0.
-        has_low_lanes: x-max-priority leaves the last lane numbers to those priorities, also after they have ended.
-            Not so with keys, where no new message may overtake the backlog.
-        single_active: only one consumer is served at a time.
-        delivery_limit: a message is dead-lettered if its delivery has failed more often than this. Negative: no limit.
-        retry_type: which returned messages wait before they are ready again.
-        retry_ms: how long they wait, times the number of their returns. 0: not at all.
-        retry_max_ms: the longest wait. If `retry_ms` is longer, that counts.
-        consumer_timeout_ms: a consumer that holds a message for longer is cancelled, and loses its messages. 0: never.
-        timeout_action: release: a receiver of AMQP 1.0 keeps its link after that.
-        disconnected_timeout_ms: how long the messages of a lost node's consumers wait before they are ready again.
-        max_age: how long a stream keeps a message; see `age_ms`.
-        initial_offset: that of a stream's first message.
-        order_by: where a message's key is: `BY_ROUTING_KEY`, `BY_GROUP_ID`, or `BY_HEADER` and a name. Empty: none.
-        retain_acked: how long a queue keeps an acknowledged message; see `age_ms`.
-        history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
-        stuck_after_ms: a consumer without progress for so long is reported as stuck. 0: never, -1: the default.
-        colocate: the queues of a vhost with the same name here are kept in one shard. Empty: none.
-        delivery_rate: for all consumers together; see `rate_interval_ns`. Empty: no limit.
-        unacked_max: most messages that all consumers hold together, 0: no limit.
-        fair_by: like `order_by`. The next message is of the key that has the fewest unacked.
-        key_unacked_max: like `unacked_max`, for each key.
-        key_delivery_rate: like `delivery_rate`, for each key.
-        dedup_window: how long a deduplication id lasts; see `age_ms`. Empty: time evicts none.
-        dedup_ids_max: most deduplication ids, 0: the default.
-        is_unique: a message is dropped while another with its x-deduplication-header is in the queue.
-        unique_until: delivered: a message gives up that id when a consumer gets it.
-        has_unlimited_returns: the rule of RabbitMQ 4.3. A nack is no failure, only failures lengthen the wait of a
-            retry, and deliveries report x-acquired-count.
-    """
+    """What the arguments of a queue mean for its messages. The row of each field says what it does."""
 
     type: str = "classic"
-    ttl_ms: int = -1
-    expires_ms: int = 0
-    length_max: int = -1
-    bytes_max: int = -1
+    ttl_ms: int = -1  # -1: none
+    expires_ms: int = 0  # 0: never
+    length_max: int = -1  # -1: no limit
+    bytes_max: int = -1  # of ready bodies, -1: no limit
     overflow: str = "drop-head"
-    dead_letter_exchange: str | None = None
-    dead_letter_routing_key: str | None = None
+    dead_letter_exchange: str | None = None  # None: dead letters are dropped
+    dead_letter_routing_key: str | None = None  # None: each keeps its own
     dead_letter_strategy: str = "at-most-once"
-    priority_max: int = 0
-    has_quorum_priorities: bool = False
+    priority_max: int = 0  # 0: all messages are equal
+    has_quorum_priorities: bool = False  # see priorities.py. Then `priority_max` is 0
     has_low_lanes: bool = True
+    """x-max-priority leaves the last lane numbers to those priorities, also after they have ended. Not so with keys,
+    where no new message may overtake the backlog."""
     single_active: bool = False
-    delivery_limit: int = -1
+    delivery_limit: int = -1  # a message that fails more often is dead-lettered. Negative: no limit
     retry_type: str = "disabled"
-    retry_ms: int = 0
-    retry_max_ms: int = 0
-    consumer_timeout_ms: int = 0
+    retry_ms: int = 0  # 0: no wait
+    retry_max_ms: int = 0  # if `retry_ms` is longer, that counts
+    consumer_timeout_ms: int = 0  # then the consumer is cancelled, and loses its messages. 0: never
     timeout_action: str = "cancel"
     disconnected_timeout_ms: int = 0
-    max_age: str = ""
+    max_age: str = ""  # see `age_ms`
     initial_offset: int = 0
-    order_by: str = ""
-    retain_acked: str = ""
-    history_bytes_max: int = -1
-    stuck_after_ms: int = -1
-    colocate: str = ""
-    delivery_rate: str = ""
-    unacked_max: int = 0
-    fair_by: str = ""
-    key_unacked_max: int = 0
-    key_delivery_rate: str = ""
-    dedup_window: str = ""
-    dedup_ids_max: int = 0
+    order_by: str = ""  # `BY_ROUTING_KEY`, `BY_GROUP_ID`, or `BY_HEADER` and a name. Empty: no key
+    retain_acked: str = ""  # see `age_ms`
+    history_bytes_max: int = -1  # of bodies, -1: no limit
+    stuck_after_ms: int = -1  # 0: never, -1: the default
+    colocate: str = ""  # a name within the vhost. Empty: none
+    delivery_rate: str = ""  # see `rate_interval_ns`. Empty: no limit
+    unacked_max: int = 0  # 0: no limit
+    fair_by: str = ""  # like `order_by`
+    key_unacked_max: int = 0  # like `unacked_max`
+    key_delivery_rate: str = ""  # like `delivery_rate`
+    dedup_window: str = ""  # see `age_ms`. Empty: time evicts no id
+    dedup_ids_max: int = 0  # 0: the default
     is_unique: bool = False
-    unique_until: str = "acked"
+    unique_until: str = "acked"  # delivered: a message gives up its id when a consumer gets it
     has_unlimited_returns: bool = False
+    """Also, only failures lengthen the wait of a retry, and deliveries report x-acquired-count."""
 
     @cached_property
     def key_by(self) -> str:
@@ -608,8 +702,8 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
             for row in known_arguments(version).values()
             if row.setting
             and row.name in arguments
-            and row.check(arguments[row.name], arguments) is None
-            and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
+            and row.values.check(arguments[row.name], arguments) is None
+            and (row.name in STREAM_SETTINGS if is_stream else not row.is_streams_only)
         }
     )
     if DEDUPLICATION_ARGUMENT in arguments:

@@ -53,6 +53,7 @@ class Capability:
     READ_AHEAD = Behaviour.RELEASE_0_3
 
     BCC_KEYS = Behaviour.RELEASE_0_4  # an enqueue command carries them
+    EXPORTED_VALUES = Behaviour.RELEASE_0_4  # x-queue-type undefined and x-queue-version 1, from RabbitMQ
     NEW_PATTERNS = Behaviour.RELEASE_0_4  # permission patterns are accepted as in RabbitMQ 4.2
     PROCESSES = Behaviour.RELEASE_0_4  # the planner does not take the further processes of a node for nodes
     TOPICS = Behaviour.RELEASE_0_4  # stored sessions, retained messages, and the inbox of a transient group
@@ -64,12 +65,14 @@ class Capability:
     MOSQUITTO_ACCOUNTS = Behaviour.RELEASE_0_5  # its password hashes, and lists of filters as permissions
     ORDERED_QUEUES = Behaviour.RELEASE_0_5
     REPLAY = Behaviour.RELEASE_0_5
+    STREAMS = Behaviour.RELEASE_0_5
     SUCCESSION = Behaviour.RELEASE_0_5  # a client waits for its predecessor, and names a session that it ends
     TIME_COLUMNS = Behaviour.RELEASE_0_5  # the messages of one enqueue command can differ in their times
 
     AUDIT_TRAIL = Behaviour.RELEASE_1_0
     BOOKS = Behaviour.RELEASE_1_0  # a queue keeps them, and is told of dropped deliveries and dead letters
     DRAIN_POINTS = Behaviour.RELEASE_1_0  # a sync point can ask for the end of a drain
+    GROUP_ID_KEYS = Behaviour.RELEASE_1_0  # x-order-by takes group-id
     LASTING_HISTORY = Behaviour.RELEASE_1_0  # it outlives its setting, and an operator can limit and drop it
     NO_ACK_WINDOWS = Behaviour.RELEASE_1_0  # consumers without acks can have small windows
     REQUEST_FLAGS = Behaviour.RELEASE_1_0  # a full queue takes messages whose node expects no refusal

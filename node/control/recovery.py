@@ -3,7 +3,7 @@
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.metadata import changes
-from node.broker.queue_arguments import QUEUE_ARGUMENTS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, Change
 from node.broker.queues import commands
 
 
@@ -18,6 +18,6 @@ def repairs(group: int) -> bytes:
 
 def adopt_queue_command(uid: int, group: int, arguments: bytes) -> changes.Parts:
     """Enter a queue whose declaration is lost. It loses its limits and times to live, so its messages wait."""
-    limits = {name for name, argument in QUEUE_ARGUMENTS.items() if argument.online}
+    limits = {name for name, argument in QUEUE_ARGUMENTS.items() if argument.change is Change.LIVE}
     kept = {name: value for name, value in decode_table(arguments).items() if name not in limits}
     return changes.adopt_queue(uid, group, encode_table(kept))

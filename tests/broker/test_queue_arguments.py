@@ -5,7 +5,17 @@ from dataclasses import fields
 import pytest
 
 from node.broker.argument_tables import EMPTY, encode_table
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, Settings, read_settings, settings_of
+from node.broker.queue_arguments import (
+    DORMANT_IN_OLD_QUEUES,
+    LIMIT_SORT_KEYS,
+    QUEUE_ARGUMENTS,
+    Change,
+    Settings,
+    read_settings,
+    settings_of,
+)
+from node.broker.queues.commands.admin import ARGUMENTS_VERSIONS
+from node.broker.version import Behaviour
 
 
 def test_each_setting_has_one_argument() -> None:
@@ -17,9 +27,29 @@ def test_each_setting_has_one_argument() -> None:
 
 def test_what_changes_online_can_be_set_by_policy() -> None:
     """A policy comes to queues that are running: what may change there has a setting, and a policy may set it."""
-    online = [row for row in QUEUE_ARGUMENTS.values() if row.online]
+    online = [row for row in QUEUE_ARGUMENTS.values() if row.change is Change.LIVE]
     assert all(row.setting and row.by_policy for row in online)
     assert {"x-max-length", "x-message-ttl", "x-delivery-limit"} <= {row.name for row in online}
+
+
+def test_no_argument_is_dormant_in_queues_that_their_records_cannot_tell_apart() -> None:
+    assert [
+        name for name in DORMANT_IN_OLD_QUEUES if QUEUE_ARGUMENTS[name].since > Behaviour.RELEASE_1_1
+    ] == []
+
+
+@pytest.mark.parametrize("name", LIMIT_SORT_KEYS)
+def test_each_limit_can_rank_its_values(name: str) -> None:
+    values = QUEUE_ARGUMENTS[name].values
+    pairs = [pair for pair in [(1, 2), ("59s", "1m"), ("59/m", "1/s")] if values.check(pair[0], {}) is None]
+    strict, lax = map(values.rank, pairs[0])
+    assert strict is not None
+    assert lax is not None
+    assert strict < lax
+
+
+def test_versions_keep_the_positions_that_configurations_have_stored() -> None:
+    assert ARGUMENTS_VERSIONS[:5] == [18, 19, 20, 21, 22]
 
 
 @pytest.mark.parametrize(

@@ -19,11 +19,12 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
     COLOCATE,
-    DEDUPLICATION_ARGUMENT,
     DORMANT_IN_OLD_QUEUES,
     INITIAL_OFFSET,
     QUEUE_ARGUMENTS,
     REFUSED_BY_STREAMS,
+    Change,
+    InStreams,
     age_ms,
     declares_stream,
     known_arguments,
@@ -37,20 +38,10 @@ from node.message.field_types import type_name
 NAME_PREFIX_BYTES_MAX = 64
 UNDEFINED_QUEUE_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
-_UNCOMPARED_SINCE_VERSION = {
-    "x-queue-type": Behaviour.RELEASE_0_3,
-    "x-consumer-timeout": Behaviour.RELEASE_0_4,
-    "x-consumer-disconnected-timeout": Behaviour.RELEASE_0_4,
-    "x-quorum-target-group-size": Behaviour.RELEASE_0_4,
-    "x-member-placement-tag": Behaviour.RELEASE_0_4,
-    COLOCATE: Behaviour.RELEASE_1_1,
-    DEDUPLICATION_ARGUMENT: Behaviour.RELEASE_1_1,
-}
-"""From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
-_COMPARED_IN_STREAMS = (
-    "x-max-length-bytes", "x-max-age", "x-stream-max-segment-size-bytes", "x-initial-cluster-size",
-    "x-queue-leader-locator", "x-dedup-window", "x-dedup-max", INITIAL_OFFSET,
-)  # fmt: skip
+_COMPARED_IN_STREAMS = sorted(
+    [row for row in QUEUE_ARGUMENTS.values() if row.in_streams in (InStreams.COMPARED, InStreams.ONLY)],
+    key=lambda row: row.name == INITIAL_OFFSET,  # the error names any other difference first
+)
 
 
 def describe_queue(vhost: str, name: str) -> str:
@@ -100,7 +91,7 @@ def check_queue_arguments(
     if version >= Behaviour.RELEASE_0_5 and declares_stream(arguments):
         _refuse_for_type("stream", subject, [row.name for row in given if row.name in REFUSED_BY_STREAMS])
     for row in given:
-        error = row.check(arguments[row.name], arguments)
+        error = row.values.check(arguments[row.name], arguments)
         if version < Behaviour.RELEASE_0_4 and row.name == "x-queue-version" and arguments[row.name] == 1:
             error = error or unsupported_version(1)
         if version < Behaviour.RELEASE_0_5 and row.name == "x-queue-type" and arguments[row.name] == "stream":
@@ -112,7 +103,7 @@ def check_queue_arguments(
     if version >= Behaviour.RELEASE_1_1 and not is_change:
         _refuse_conflicts(subject, arguments, arguments)
     kind = read_settings(arguments).type
-    _refuse_for_type(kind, subject, [row.name for row in given if row.streams_only and kind != "stream"])
+    _refuse_for_type(kind, subject, [row.name for row in given if row.is_streams_only and kind != "stream"])
     if kind != "classic" and exclusive:
         raise PreconditionFailed(f"invalid property 'exclusive-owner' for {subject}")
     if kind != "classic" and not durable:
@@ -171,7 +162,7 @@ def merge_online_arguments(record: QueueRecord, updates: Arguments, version: int
     subject = describe_queue(record.vhost, record.name)
     for key in updates:
         row = known_arguments(version).get(key)
-        if row is None or not row.online or (row.streams_only and record.type != "stream"):
+        if row is None or row.change is Change.REFUSED or (row.is_streams_only and record.type != "stream"):
             raise PreconditionFailed(
                 f"invalid arg '{key}' for {subject}: it cannot change while the queue runs"
             )
@@ -235,18 +226,16 @@ def check_same_queue(
     if version >= Behaviour.RELEASE_0_5 and is_stream != declares_stream(arguments):
         _check_same(subject, "x-queue-type", record.type, read_settings(arguments).type)
     current = record.arguments
-    for key in _COMPARED_IN_STREAMS if is_stream else known_arguments(version):
-        is_given = key in current or key in arguments
-        if is_given and record.is_before_1_1 and QUEUE_ARGUMENTS[key].since >= Behaviour.RELEASE_1_1:
-            continue  # its programs could send any value
-        if (
-            is_given
-            and version >= Behaviour.RELEASE_1_1
-            and key == "x-max-age"
-            and _is_same_age(current.get(key), arguments.get(key))
-        ):
+    for row in _COMPARED_IN_STREAMS if is_stream else known_arguments(version).values():
+        key = row.name
+        if not (key in current or key in arguments) or version >= row.redeclared:
             continue
-        if is_given and (key not in _UNCOMPARED_SINCE_VERSION or version < _UNCOMPARED_SINCE_VERSION[key]):
+        if record.declared_in < Behaviour.RELEASE_1_1 <= row.since:
+            continue  # its programs could send any value
+        if row.since > max(version, record.declared_in):
+            continue  # the group does not know it yet
+        is_age = key == "x-max-age" and version >= Behaviour.RELEASE_1_1
+        if not (is_age and _is_same_age(current.get(key), arguments.get(key))):
             _check_same_argument(subject, key, current, arguments)
 
 

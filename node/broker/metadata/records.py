@@ -16,12 +16,14 @@ from node.broker.metadata.policies.policy import Policy
 from node.broker.queue_arguments import (
     DISCONNECTED_TIMEOUT,
     NEVER_REACHED_BYTES,
+    OLD_QUEUE_VERSION,
     UNLIMITED_RETURNS,
     Settings,
     implies_unlimited_returns,
     settings_of,
     without_dormant,
 )
+from node.broker.version import Behaviour
 from node.sizes import CountedByOwner
 
 DIRECT_REPLY_UID_BIT = 1 << 63
@@ -57,7 +59,8 @@ class QueueRecord(CountedByOwner):
         policy_lookup: None if no policy can apply.
         online: the arguments that were changed while the queue ran, encoded in the same way.
         changed: the revision of the last such change. 0: there was none.
-        is_before_1_1: it was declared before that release; see `DORMANT_IN_OLD_QUEUES`.
+        declared_in: release 1.0 for any up to it, and 1.1 for any later one, because its row has only a bit for this.
+            See `DORMANT_IN_OLD_QUEUES`.
     """
 
     uid: int
@@ -71,7 +74,7 @@ class QueueRecord(CountedByOwner):
     policy_lookup: PolicyLookup | None = field(default=None, compare=False, repr=False)
     online: bytes = EMPTY
     changed: int = 0
-    is_before_1_1: bool = False
+    declared_in: Behaviour = Behaviour.RELEASE_1_1
 
     @property
     def arguments(self) -> Arguments:
@@ -81,7 +84,7 @@ class QueueRecord(CountedByOwner):
     @property
     def table_without_dormant(self) -> bytes:
         """`table` without its dormant arguments."""
-        return without_dormant(self.table) if self.is_before_1_1 else self.table
+        return without_dormant(self.table) if self.declared_in <= OLD_QUEUE_VERSION else self.table
 
     @property
     def policy(self) -> Policy | None:
@@ -94,7 +97,8 @@ class QueueRecord(CountedByOwner):
     @property
     def effective_arguments(self) -> bytes:
         """The declared arguments merged with online changes and the current policies, encoded."""
-        table = without_dormant(self.table) if self.is_before_1_1 and self.table != EMPTY else self.table
+        is_old = self.declared_in <= OLD_QUEUE_VERSION
+        table = without_dormant(self.table) if is_old and self.table != EMPTY else self.table
         if self.online != EMPTY:
             table = _with_online_changes(table, self.online)
         if self.policy_lookup is None:
@@ -102,9 +106,9 @@ class QueueRecord(CountedByOwner):
         policy, operator_policy = self.policy_lookup.policies
         if policy is not None or operator_policy is not None:
             table = effective_table(table, _policy_table(policy), _policy_table(operator_policy))
-            if self.is_before_1_1:
+            if is_old:
                 table = _without_disconnected_timeout(table)
-        if b"returned" in table and not self.is_before_1_1:
+        if b"returned" in table and not is_old:
             table = _with_implied_returns(table)
         return _with_byte_counting(table) if self.policy_lookup.vhost_policies.has_storage_quota else table
 

@@ -38,6 +38,7 @@ from node.broker.metadata.records import (
 from node.broker.metadata.stepping import slices_of
 from node.broker.topics.filter_trie import needs_tree
 from node.broker.topics.subscriptions import SubscriberQueue
+from node.broker.version import Behaviour
 from node.message.nesting import estimate_memory_bytes
 from node.sizes import NUMBER_BYTES, Holder, Sizes
 
@@ -193,7 +194,7 @@ _MEMORY_COUNT_STEP_ROWS = 8
 CHECKPOINT_STEP_ROWS = 256
 """So many changed rows are encoded in one step."""
 DECLARED_SINCE_1_1_BIT = 1 << 63
-"""In the owner's node of a queue's row: the opposite of `QueueRecord.is_before_1_1`."""
+"""In the owner's node of a queue's row: all that is stored of `QueueRecord.declared_in`."""
 CREATED_SINCE_1_2_BIT = 1 << 63
 """In the count of restarts of a link's row: the opposite of `LinkRecord.is_before_1_2`."""
 
@@ -263,7 +264,7 @@ def _queue(record: QueueRecord) -> tuple[Any, ...]:
         record.auto_delete,
         record.table,
         record.owner is not None,
-        node if record.is_before_1_1 else node | DECLARED_SINCE_1_1_BIT,
+        node if record.declared_in < Behaviour.RELEASE_1_1 else node | DECLARED_SINCE_1_1_BIT,
         session,
     )
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final, NamedTuple
 
-from node.broker.metadata.policies.definition import RETRY_KEYS
 from node.cli.migrate.settings import (
     DEFAULTS,
     PRIORITIES_KEY,
     QUORUM_RULE_DEFAULTS,
+    RETRY_KEYS,
     Settings,
     differing_keys,
     show_value,

@@ -7,8 +7,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.broker.metadata.policies.definition import LIMIT_SORT_KEYS, RETRY_KEYS
-from node.broker.queue_arguments import age_ms, parse_boolean
+from node.broker.queue_arguments import LIMIT_SORT_KEYS, age_ms, parse_boolean
 from node.management.definitions.rabbitmq_policies import DEFAULT_DELIVERY_LIMIT
 
 Settings = Mapping[str, Any]
@@ -43,6 +42,7 @@ DEFAULTS: Final[Settings] = {
     DEDUPLICATION_KEY: False,
 }
 """What both brokers can set and must agree in, with Warren's defaults."""
+RETRY_KEYS: Final = frozenset(key for key in DEFAULTS if key.startswith("delayed-retry-"))
 _STREAM_KEYS: Final = ("max-age", "max-length-bytes")
 
 

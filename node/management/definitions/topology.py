@@ -29,12 +29,12 @@ from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRe
 from node.broker.queue_arguments import (
     BY_GROUP_ID,
     DORMANT_IN_OLD_QUEUES,
+    OLD_QUEUE_VERSION,
     QUEUE_ARGUMENTS,
-    UNIQUE_UNTIL,
     implies_unlimited_returns,
     version_needed_for,
 )
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
 from node.management.consequences import DORMANT_ARGUMENT_TEXT
@@ -150,7 +150,7 @@ class QueueSection(Section):
         _check_name(entity, "name")
         # An export may have `amq.gen-` queues.
         is_generated = changes.strip_name(name).startswith(RESERVED_PREFIX)
-        version = Behaviour.RELEASE_1_0 if BEFORE_1_1_FIELD in entity else NEWEST
+        version = OLD_QUEUE_VERSION if BEFORE_1_1_FIELD in entity else NEWEST
         properties = repr(
             (
                 arguments,
@@ -187,22 +187,20 @@ class QueueSection(Section):
         """Older nodes refuse streams, and two other values that RabbitMQ exports."""
         arguments = entity["arguments"]
         if not (arguments or ONLINE_ARGUMENTS_FIELD in entity):
-            return Behaviour.RELEASE_0_3
-        active = [*entity.get(ONLINE_ARGUMENTS_FIELD, ()), *(() if BEFORE_1_1_FIELD in entity else arguments)]
-        if UNIQUE_UNTIL in active:
-            return Behaviour.RELEASE_1_2
-        if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
-            return Behaviour.RELEASE_1_1
-        if arguments.get("x-order-by") == BY_GROUP_ID:
-            return Behaviour.RELEASE_1_0
-        if arguments.get(QUEUE_TYPE_KEY) == "stream":
-            return Behaviour.RELEASE_0_5
-        if (version := version_needed_for(entity.get(ONLINE_ARGUMENTS_FIELD, {}))) > Behaviour.RELEASE_0_4:
+            return Capability.DEFINITIONS
+        online = entity.get(ONLINE_ARGUMENTS_FIELD, {})
+        active = online if BEFORE_1_1_FIELD in entity else arguments | online
+        if (version := version_needed_for(active)) > Capability.DORMANT_ARGUMENTS:
             return version
-        is_new = (
-            arguments.get(QUEUE_TYPE_KEY) == UNDEFINED_QUEUE_TYPE or arguments.get("x-queue-version") == 1
-        )
-        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
+        if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
+            return Capability.DORMANT_ARGUMENTS
+        if arguments.get("x-order-by") == BY_GROUP_ID:
+            return Capability.GROUP_ID_KEYS
+        if arguments.get(QUEUE_TYPE_KEY) == "stream":
+            return Capability.STREAMS
+        if arguments.get(QUEUE_TYPE_KEY) == UNDEFINED_QUEUE_TYPE or arguments.get("x-queue-version") == 1:
+            return max(Capability.EXPORTED_VALUES, version_needed_for(online))
+        return version_needed_for(online)
 
 
 class ExchangeSection(Section):
@@ -356,7 +354,7 @@ class BindingSection(Section):
 
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes have only the standard exchanges."""
-        return EXCHANGE_VERSIONS_MIN.get(entity["source"], Behaviour.RELEASE_0_3)
+        return EXCHANGE_VERSIONS_MIN.get(entity["source"], Capability.DEFINITIONS)
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"
@@ -378,13 +376,14 @@ def _queue_entity(metadata: MetadataMachine, record: QueueRecord | None) -> Enti
         "auto_delete": record.auto_delete,
         **write_table("arguments", record.arguments),
         **({ONLINE_ARGUMENTS_FIELD: dict(changed)} if changed else {}),
-        **({BEFORE_1_1_FIELD: True} if record.is_before_1_1 and _differs_before_1_1(record) else {}),
+        **({BEFORE_1_1_FIELD: True} if _differs_before_1_1(record) else {}),
     }
 
 
 def _differs_before_1_1(record: QueueRecord) -> bool:
-    return record.table_without_dormant != record.table or implies_unlimited_returns(
-        decode_table(record.effective_arguments)
+    return record.declared_in <= OLD_QUEUE_VERSION and (
+        record.table_without_dormant != record.table
+        or implies_unlimited_returns(decode_table(record.effective_arguments))
     )
 
 
@@ -448,7 +447,9 @@ def _without_invalid_hints(arguments: Entity) -> Entity:
     invalid = [
         key
         for key, value in arguments.items()
-        if key in QUEUE_ARGUMENTS and not has_effect(key) and QUEUE_ARGUMENTS[key].check(value, arguments)
+        if key in QUEUE_ARGUMENTS
+        and not has_effect(key)
+        and QUEUE_ARGUMENTS[key].values.check(value, arguments)
     ]
     return {key: value for key, value in arguments.items() if key not in invalid}
 

@@ -39,7 +39,7 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
             yield _no_effect_text("argument", key)
         elif has_effect(key) and arguments.get("x-queue-type") == "stream" and key not in STREAM_SETTINGS:
             yield f"the argument {key!r} has no effect on a stream"
-        elif key == COLOCATE and QUEUE_ARGUMENTS[key].check(arguments[key], arguments):
+        elif key == COLOCATE and QUEUE_ARGUMENTS[key].values.check(arguments[key], arguments):
             yield f"the argument {key!r} has no effect: it must be the name of a group"
 
 

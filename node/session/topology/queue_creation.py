@@ -6,6 +6,7 @@ once. If the group does not have the queue after that, the queue was deleted, an
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
+from node.broker.queue_arguments import OLD_QUEUE_VERSION
 from node.broker.queues import commands
 from node.broker.queues.moves.commands import await_import
 from node.session.interfaces import NodeInterface
@@ -63,7 +64,7 @@ class QueueCreator:
 
 def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:
     """The commands that create a queue in its group, with its effective arguments."""
-    table = record.table_without_dormant if record.is_before_1_1 else record.table
+    table = record.table_without_dormant if record.declared_in <= OLD_QUEUE_VERSION else record.table
     config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, table)
     created = commands.create_queue(0, record.uid, config.encode())
     if (move := metadata.moves.unsettled.get(record.uid)) is not None and move.target == record.group:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.broker.metadata.policies.definition import ALTERNATE, validation_error
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS, Change
 
 FILE = Path(__file__).parents[3] / "page/src/pages/admin/policies/settings.json"
 SETTINGS: list[dict[str, Any]] = json.loads(FILE.read_text())
@@ -34,7 +34,7 @@ def test_node_takes_what_the_form_offers(setting: dict[str, Any]) -> None:
     good = setting.get("choices") or [EXAMPLES.get(key, "cups") if is_text else 5]
     good = [json.loads(each) for each in good] if setting["kind"] == "boolean" else good
     assert ("streams" in setting["for"]) is (f"x-{key}" in STREAM_SETTINGS)
-    assert setting["isLive"] is (key != ALTERNATE and QUEUE_ARGUMENTS[f"x-{key}"].online)
+    assert setting["isLive"] is (key != ALTERNATE and QUEUE_ARGUMENTS[f"x-{key}"].change is Change.LIVE)
     wrong = 5 if is_text else "cups"
     assert [validation_error(key, value, is_operator=False) for value in good] == [""] * len(good)
     assert validation_error(key, wrong, is_operator=False) != ""

@@ -125,10 +125,8 @@ class MqttCommands(MetadataPart):
             )
         if old is not None:
             yield from self._topology.drop_queue(old.record.uid, QueueEndReason.REPLACED)
-        uid, is_old = self._context.new_uid(meta), version < Behaviour.RELEASE_1_1
-        return self._topology.add_queue(
-            uid, host, name, group, True, False, arguments, None, is_before_1_1=is_old
-        )
+        uid = self._context.new_uid(meta)
+        return self._topology.add_queue(uid, host, name, group, True, False, arguments, None, version=version)
 
     def _check_version(self) -> None:
         if self._context.version < Behaviour.RELEASE_0_4:

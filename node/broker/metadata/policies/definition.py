@@ -3,7 +3,6 @@
 A policy key is the name of an argument without `x-`. `QUEUE_ARGUMENTS` says which ones a policy may set.
 """
 
-from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
@@ -17,65 +16,24 @@ from node.broker.argument_tables import (
     erlang_term,
 )
 from node.broker.queue_arguments import (
+    LIMIT_SORT_KEYS,
     QUEUE_ARGUMENTS,
+    ByPolicy,
     QueueArgument,
     age_ms,
     argument_of_policy_key,
     declares_stream,
-    rate_interval_ns,
     version_needed_for,
 )
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 from node.errors import PreconditionFailed
 
-
-def _number(value: Any) -> int | None:
-    return value if isinstance(value, int) and value >= 0 else None
-
-
-def _age_sort_key(value: Any) -> int | None:
-    return (age_ms(value) or None) if isinstance(value, str) else None
-
-
-def _rate_sort_key(value: Any) -> int | None:
-    return (-rate_interval_ns(value) or None) if isinstance(value, str) else None
-
-
-LIMIT_SORT_KEYS: dict[str, Callable[[Any], int | None]] = {
-    "x-expires": _number,
-    "x-message-ttl": _number,
-    "x-max-length": _number,
-    "x-max-length-bytes": _number,
-    "x-delivery-limit": _number,
-    "x-retain-acked-bytes": _number,
-    "x-delivery-rate": _rate_sort_key,
-    "x-max-unacked": _number,
-    "x-key-delivery-rate": _rate_sort_key,
-    "x-key-max-unacked": _number,
-    "x-dedup-window": _age_sort_key,
-    "x-dedup-max": _number,
-}
-"""For these the lowest value wins. Each function ranks a value, and gives None for one that is no limit."""
 RETAIN_ACKED_ARGUMENT = "x-retain-acked"
 """An operator policy can shorten it, but does not switch it on."""
 
-RETRY_KEYS = frozenset({"delayed-retry-type", "delayed-retry-min", "delayed-retry-max"})
 OPERATOR_POLICY_KEYS = frozenset(
-    {
-        *(name.removeprefix("x-") for name in LIMIT_SORT_KEYS),
-        *RETRY_KEYS,
-        "fair-by",
-        "max-in-memory-length",
-        "max-in-memory-bytes",
-        "message-deduplication",
-        "overflow",
-        "queue-master-locator",
-        "queue-version",
-        "retain-acked",
-        "target-group-size",
-        "unlimited-returns",
-    }
-)
+    [name.removeprefix("x-") for name, row in QUEUE_ARGUMENTS.items() if row.by_policy >= ByPolicy.OPERATOR]
+) | {"queue-master-locator", "target-group-size"}  # these two are among `IGNORED_KEYS`
 
 IGNORED_KEYS = frozenset(
     {
@@ -132,7 +90,8 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
 def version_of_definition(definition: Arguments, *, is_operator: bool = False) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
     version = version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
-    return max(version, Behaviour.RELEASE_1_0) if is_operator and "retain-acked" in definition else version
+    caps_history = is_operator and "retain-acked" in definition
+    return max(version, Capability.LASTING_HISTORY) if caps_history else version
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
@@ -143,7 +102,7 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
         return ""
     error, name = f"is not a valid {KEY_DISPLAY_NAMES.get(key, key)}", argument_of_policy_key(key)
     is_own = name in QUEUE_ARGUMENTS and QUEUE_ARGUMENTS[name].since >= Behaviour.RELEASE_1_1
-    advice = QUEUE_ARGUMENTS[name].check(value, {}) if is_own else None
+    advice = QUEUE_ARGUMENTS[name].values.check(value, {}) if is_own else None
     return f"{error}: " + advice.strip('"') if advice else error
 
 
@@ -165,7 +124,7 @@ def _is_valid(key: str, value: Any) -> bool:
     if key == "queue-version" and value == 1:
         return True  # old policies have it, and it has no effect here
     # A policy may name the routing key alone: the exchange can be among the arguments of the queue.
-    return row.check(value, {"x-dead-letter-exchange": ""}) is None
+    return row.values.check(value, {"x-dead-letter-exchange": ""}) is None
 
 
 @lru_cache(CACHED_TABLES_MAX)
@@ -225,7 +184,7 @@ def _arguments_with_effect(definition: bytes, *, is_stream: bool) -> dict[str, A
 
 def _has_effect(name: str, *, is_stream: bool) -> bool:
     row = QUEUE_ARGUMENTS.get(name)
-    return row is not None and row.by_policy and bool(row.setting) and (is_stream or not row.streams_only)
+    return bool(row and row.by_policy and row.setting and (is_stream or not row.is_streams_only))
 
 
 def _combine(own: Arguments, *, by_operator: Arguments, by_policy: Arguments) -> dict[str, Any]:

@@ -23,7 +23,8 @@ from node.broker.metadata.rows import DECLARED_SINCE_1_1_BIT, OnlineArgumentsRow
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.metadata.vhost import Vhost
-from node.broker.queue_arguments import settings_of
+from node.broker.queue_arguments import OLD_QUEUE_VERSION, settings_of
+from node.broker.version import Behaviour
 from node.errors import NotFound, SoftError
 
 STEP_QUEUES = 8
@@ -266,13 +267,14 @@ class Topology(MetadataPart):
         owner: Owner | None,
         place: Callable[[QueueRecord], int] | None = None,
         *,
-        is_before_1_1: bool,
+        version: int,
     ) -> QueueRecord:
         """`place` may choose another group, by the settings that the queue will have."""
         table = intern_table(table)
         lookup = PolicyLookup(host.vhost_policies, settings_of(table).type, name)
         record = QueueRecord(uid, host.name, name, group, durable, auto_delete, table, owner, lookup)
-        record.is_before_1_1 = is_before_1_1
+        if version <= OLD_QUEUE_VERSION:
+            record.declared_in = OLD_QUEUE_VERSION
         if place is not None:
             record.group = group = place(record)
         node = self._queues[uid] = host.add_queue(record)
@@ -354,9 +356,10 @@ class Topology(MetadataPart):
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
                 owner = Owner(node & ~DECLARED_SINCE_1_1_BIT, session) if exclusive else None
-                host, is_old = self._vhosts[vhost], not node & DECLARED_SINCE_1_1_BIT
+                host = self._vhosts[vhost]
+                version = Behaviour.RELEASE_1_1 if node & DECLARED_SINCE_1_1_BIT else OLD_QUEUE_VERSION
                 self.add_queue(
-                    uid, host, name, group, durable, auto_delete, arguments, owner, is_before_1_1=is_old
+                    uid, host, name, group, durable, auto_delete, arguments, owner, version=version
                 )
             case RowKind.BINDING:
                 vhost, source, to_exchange, destination, key, arguments = fields

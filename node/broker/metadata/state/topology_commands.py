@@ -239,13 +239,9 @@ class TopologyCommands(MetadataPart):
                 arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
         if exclusive:
             group, durable = transient_group_of(meta.origin), False
-        uid, place, is_old = (
-            self._context.new_uid(meta),
-            self._moves.shard_for,
-            version < Behaviour.RELEASE_1_1,
-        )
+        uid, place = self._context.new_uid(meta), self._moves.shard_for
         record = self._topology.add_queue(
-            uid, host, name, group, durable, auto_delete, arguments, owner, place, is_before_1_1=is_old
+            uid, host, name, group, durable, auto_delete, arguments, owner, place, version=version
         )
         return QueueDeclared(record, created=True)
 

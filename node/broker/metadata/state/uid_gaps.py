@@ -16,7 +16,6 @@ from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.state.vhosts import Vhosts
-from node.broker.version import Behaviour
 
 GAP_SIZE = 1 << 48
 """The uids of four billion entries."""
@@ -67,8 +66,8 @@ class UidGaps(MetadataPart):
         host, name = self._context.vhosts[RECOVERED_VHOST], f"queue-{uid}"
         while name in host.queues:
             name += "+"
-        is_old = self._context.version < Behaviour.RELEASE_1_1
-        self._topology.add_queue(uid, host, name, group, True, False, arguments, None, is_before_1_1=is_old)
+        version = self._context.version
+        self._topology.add_queue(uid, host, name, group, True, False, arguments, None, version=version)
         self._context.new_uid(meta)  # a new revision, so that the shard takes these arguments
         yield from rows.sort()
 

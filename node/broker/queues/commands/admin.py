@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from node.broker.argument_tables import CACHED_BYTES_MAX, CACHED_TABLES_MAX
-from node.broker.queue_arguments import Settings, settings_of
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, Settings, settings_of
 from node.broker.queues.commands.fields import (
     U32,
     FieldReader,
@@ -29,13 +29,7 @@ from node.broker.queues.commands.publishing import EntryTraits
 from node.broker.version import NEWEST, Behaviour
 
 CONFIG_VERSION = 1
-ARGUMENTS_VERSIONS: tuple[int, ...] = (
-    Behaviour.RELEASE_0_4,
-    Behaviour.RELEASE_0_5,
-    Behaviour.RELEASE_1_0,
-    Behaviour.RELEASE_1_1,
-    Behaviour.RELEASE_1_2,
-)
+ARGUMENTS_VERSIONS = sorted({max(row.since, Behaviour.RELEASE_0_4) for row in QUEUE_ARGUMENTS.values()})
 """The versions that have brought new arguments. A configuration stores the position of its own."""
 _CONFIG_FLAG_BITS = 3
 """The number of flags in a configuration. That position is in the bits above them."""

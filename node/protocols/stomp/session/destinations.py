@@ -102,7 +102,7 @@ def _arguments(headers: Headers) -> Table:
     }
     return {
         name: parse_field_value(text)
-        if name == DEDUPLICATION_ARGUMENT or QUEUE_ARGUMENTS[name].check(text_of(text), texts)
+        if name == DEDUPLICATION_ARGUMENT or QUEUE_ARGUMENTS[name].values.check(text_of(text), texts)
         else text_of(text)
         for name, text in texts.items()
     }

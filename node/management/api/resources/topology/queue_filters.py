@@ -7,7 +7,7 @@ from pydantic import Field
 
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.records import QueueRecord
-from node.broker.queue_arguments import Settings
+from node.broker.queue_arguments import OLD_QUEUE_VERSION, Settings
 from node.management.api import errors
 from node.management.api.parsing.models import Model
 from node.management.api.request import ApiRequest
@@ -96,7 +96,7 @@ def is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
 def _has_dormant_argument(record: QueueRecord) -> bool:
     """Whether a declared argument is dormant, and neither a change nor a policy sets it."""
     return (
-        record.is_before_1_1
+        record.declared_in <= OLD_QUEUE_VERSION
         and not record.arguments.keys() <= decode_table(record.effective_arguments).keys()
     )
 

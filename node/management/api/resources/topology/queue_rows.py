@@ -114,7 +114,7 @@ class QueueRows:
             numbers,
             record.table,
             record.online,
-            record.is_before_1_1,
+            record.declared_in,
             record.durable,
             record.auto_delete,
             policies,

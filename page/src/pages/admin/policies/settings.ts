@@ -1,4 +1,4 @@
-/** What a policy can set: which kind of value, and for what. tests/management/http/test_page_settings.py compares it with a node. */
+/** What a policy can set: which kind of value, and for what. `make reference` writes settings.json from the rows of queue arguments. */
 import { numberOrText } from "../../../api/limits";
 import type { PolicyKind } from "../../../api/policies";
 import type { Texts } from "../../../i18n/en";
