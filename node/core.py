@@ -29,7 +29,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.observer import Observations
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.control.alarms import propagate_alarms
 from node.control.arrival_times import ArrivalTimes
 from node.control.exit_counts import ExitCounts
@@ -247,7 +247,7 @@ class NodeCore:
         """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
         command = commands.probe(request_id, uid)
         if group in self.shards or (
-            group in self.relayed and not self.has_version(group, Behaviour.RELEASE_0_4)
+            group in self.relayed and not self.has_version(group, Capability.GATEWAYS)
         ):
             self._queue_queries[request_id] = _Query(group, lambda shard: shard.state(uid), command)
             self.host.handles[group].barrier(request_id)
@@ -300,7 +300,7 @@ class NodeCore:
         pipeline = self.host.groups[METADATA_GROUP].pipeline
         return (
             self.lease.is_valid
-            and self.metadata.version >= Behaviour.RELEASE_1_0
+            and self.metadata.version >= Capability.LEASES
             and pipeline.applied == pipeline.submitted
             and (not uid or self.host.invalidations.is_settled(self._metadata_index_of(uid)))
         )

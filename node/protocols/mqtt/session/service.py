@@ -10,7 +10,7 @@ from node.broker.effects import Inbound, PeerAnnouncement, TakenOver, TakeoverRe
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
@@ -161,7 +161,7 @@ class MqttService(Service):
 
     def is_ready(self, group: int) -> bool:
         """Whether a group takes MQTT's commands."""
-        return self.node.has_group(group) and self.node.has_version(group, Behaviour.RELEASE_0_4)
+        return self.node.has_group(group) and self.node.has_version(group, Capability.TOPICS)
 
     def obstacle(self, *shards: int) -> Signal | None:
         """What a client must wait for before it uses these shards; None: nothing. Each asks this first."""
