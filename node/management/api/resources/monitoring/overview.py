@@ -9,7 +9,7 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
-from node.management.api.resources.monitoring.deliveries import show_deliveries
+from node.management.api.resources.connections import visibility_filter
 from node.management.api.resources.topology.queues import (
     length_series_keys,
     show_unreachable_shards,
@@ -17,6 +17,8 @@ from node.management.api.resources.topology.queues import (
 )
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
+from node.management.stats.deliveries import LONG_WAIT_MS, WORST_LISTED_MAX, add_latencies, show_latencies
+from node.management.stats.local import DeliverySummary
 from node.management.stats.message_stats import churn_rates, message_stats
 from node.management.stats.queue_reader import add_lengths
 from node.management.stats.time_series import RETENTION
@@ -107,3 +109,34 @@ async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any
         ),
         **show_unreachable_shards(request, {gid for each in counted for gid in each.unreachable_shards}),
     }
+
+
+async def show_deliveries(request: ApiRequest) -> dict[str, Any]:
+    """The part of `/api/overview` about stuck consumers, and about how long messages wait.
+
+    It covers what the caller may see. A node of an older release counts as one that has not answered.
+    """
+    rows = (await request.node.queries.ask_all(DeliverySummary(visibility_filter(request)))).rows
+    nodes, counts, worst, recent, uids = zip(*[row[:5] for row in rows], strict=True)
+    stuck = sorted([row for each in worst for row in each], key=lambda row: -row["without_progress_ms"])
+    return {
+        **show_latencies(add_latencies(recent)),
+        "longest_waits": await _longest_waits(request, sorted({uid for each in uids for uid in each})),
+        "stuck_consumers": {
+            "count": sum(counts),
+            "worst": stuck[:WORST_LISTED_MAX],
+            "unanswered_nodes": sorted(set(request.view.names.values()).difference(nodes)),
+        },
+    }
+
+
+async def _longest_waits(request: ApiRequest, uids: list[int]) -> list[dict[str, Any]]:
+    """Each node has named its longest. Their consumers may be on other nodes, too."""
+    if not uids:
+        return []
+    traffic, waits = await request.node.stats.traffic(uids), []
+    for record in filter(None, map(request.metadata.topology.queue_by_uid, uids)):
+        wait = show_latencies(traffic.latencies(record.uid))["time_in_queue"]
+        if wait is not None and wait["mean_ms"] >= LONG_WAIT_MS:
+            waits.append({"vhost": record.vhost, "name": record.name, "time_in_queue": wait})
+    return sorted(waits, key=lambda each: -each["time_in_queue"]["mean_ms"])[:WORST_LISTED_MAX]
