@@ -14,6 +14,7 @@ from node.management.stats.shard_levels import BacklogLevelCache
 from node.management.view.node import NodeView
 from tests.control.lone_leader import LoneLeader
 from tests.control.quota_scene import BODY, LIMIT, Serving
+from tests.node.parts import replica_at
 from tests.node.single_node import SHARD, SingleNode
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.steps import started, wait
@@ -122,7 +123,7 @@ def test_a_comparison_of_replicas_causes_no_recount() -> None:
     """With many queues it has many parts, and goes on for minutes."""
     cluster = started(3, 1)
     core = cluster.cores[1]
-    levels, group = BacklogLevelCache(NodeView(core)), core.host.groups[SHARD]
+    levels, group = BacklogLevelCache(NodeView(core)), replica_at(core, SHARD)
     wait(cluster, FIRST_CHECK_DELAY_MS // 2)
     applied, counted = group.applied, list(levels.steps(SHARD, core.shards[SHARD]))[-1]
     wait(cluster, FIRST_CHECK_DELAY_MS)

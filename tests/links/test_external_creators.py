@@ -11,6 +11,7 @@ from node.management.view.node import NodeView
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant
 from tests.links.managed import LOCAL, NAMES, Site, value_of
+from tests.node.parts import context_of
 
 TAGS = ("administrator",)
 GRANTS = {"token": Grant((), TAGS, 0), "server": RemoteGrant(None, TAGS, frozenset())}
@@ -23,7 +24,7 @@ def changes_of(site, source="token"):
 
 def restart_without_trust(site):
     site.manager.abort()
-    context = site.here.core.frontend.context
+    context = context_of(site.here.core)
     context.options = replace(context.options, trusts_external_link_creators=False)
     site.start_manager()
     site.wait(2)

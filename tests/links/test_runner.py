@@ -15,6 +15,7 @@ from node.management.view.node import NodeView
 from node.runtime import links
 from tests.links.pair import Network
 from tests.management.advice import advice_of
+from tests.node.parts import context_of
 
 
 class Scene(Network):
@@ -99,7 +100,7 @@ def test_many_failing_links_do_not_fill_the_log(monkeypatch, caplog):
 @pytest.mark.plants_faults
 def test_fault_of_the_manager_is_reported_and_stays_out_of_the_driver(monkeypatch):
     scene, logged = Scene(monkeypatch), []
-    monkeypatch.setattr(scene.a.core.frontend.context.faults, "_outputs", logged)
+    monkeypatch.setattr(context_of(scene.a.core).faults, "_outputs", logged)
     monkeypatch.setattr(scene.runner.manager, "tick", lambda: 1 / 0)
     scene.wait(2)
     assert {(each.owner_kind, type(each.error.__cause__)) for each in logged} == {("link", ZeroDivisionError)}
@@ -109,7 +110,7 @@ def test_fault_of_the_manager_is_reported_and_stays_out_of_the_driver(monkeypatc
 def test_a_bug_while_progress_is_saved_ends_only_the_link_for_a_while(monkeypatch):
     scene = Scene(monkeypatch, "orders")
     scene.b.is_down = False
-    faults = scene.a.core.frontend.context.faults
+    faults = context_of(scene.a.core).faults
     monkeypatch.setattr(faults, "_outputs", [])  # the brokers of this scene raise what they would log
     with monkeypatch.context() as patch:
         patch.setattr("node.broker.metadata.changes.save_link_progress", lambda *_: 1 / 0)

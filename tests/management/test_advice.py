@@ -17,6 +17,7 @@ from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of
 from tests.management.simulated_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
+from tests.node.parts import health_of, host_of, known_leader, replica_at, replica_set_of
 from tests.sim.faults.scripted import cut
 from tests.sim.recovery import recover
 from tests.sim.steps import client_of, declare, publish, record_of, wait
@@ -154,7 +155,7 @@ def test_move_of_a_queue_waits_for_a_node() -> None:
     cluster = watched.cluster
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     record = record_of(cluster)
-    leader = cluster.cores[1].host.handles[record.group].leader
+    leader = known_leader(cluster.cores[1], record.group)
     cluster.crash(leader % 3 + 1)
     watched.run(3_000)
     move = {"shard": record.group % cluster.shards + 1}
@@ -270,17 +271,17 @@ def test_voters_share_a_host() -> None:
 
 def test_peer_is_low_on_disk_or_memory() -> None:
     watched = Watched(3)
-    watched.cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
-    watched.cluster.cores[3].host.health.set_shortage(Health.LOW_ON_MEMORY)
+    health_of(watched.cluster.cores[2]).set_shortage(Health.LOW_ON_DISK)
+    health_of(watched.cluster.cores[3]).set_shortage(Health.LOW_ON_MEMORY)
     with watched.advice_of("peer_disk") as disk, watched.advice_of("peer_memory") as memory:
         for text, shortage in ((disk, Health.LOW_ON_DISK), (memory, Health.LOW_ON_MEMORY)):
             for node in named_after("is low on", text):
-                watched.cluster.cores[node].host.health.shortage &= ~shortage
+                health_of(watched.cluster.cores[node]).shortage &= ~shortage
 
 
 def test_low_disk_of_a_peer_is_not_said_to_block_publishers_that_go_on() -> None:
     watched = Watched(4)
-    watched.cluster.cores[4].host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(watched.cluster.cores[4]).set_shortage(Health.LOW_ON_DISK)
     watched.run_until(lambda: "blocked" in watched.alarms().get("peer_disk", ""))
     watched.run_until(lambda: "blocked" not in watched.alarms()["peer_disk"])
     client = client_of(watched.cluster, 1)
@@ -341,11 +342,11 @@ def test_two_replicas_differ_while_the_third_is_down(monkeypatch: pytest.MonkeyP
     watched = Compared(monkeypatch)
     cluster = watched.cluster
     cluster.crash(3)
-    cluster.cores[2].host.groups[watched.queue.group].rolling_hash.value ^= 1
+    replica_at(cluster.cores[2], watched.queue.group).rolling_hash.value ^= 1
     publish(cluster, watched.client, "q")
     with watched.advice_of("replicas_differ") as text:
         start(watched, text)
-        watched.run_until(lambda: cluster.cores[2].host.consistency_check.resync_lock.is_complete)
+        watched.run_until(lambda: host_of(cluster.cores[2]).consistency_check.resync_lock.is_complete)
         lose_disk(watched, 2)  # as its shell does
     assert_well(watched)
 
@@ -393,7 +394,7 @@ def test_message_is_damaged_on_all_nodes_that_have_their_data() -> None:
         assert "1 of queue 'q'" in text and text.endswith("by deleting their queues")
         damaged.client.amqp.send(1, QueueDelete(queue="q"))
         damaged.run(15_000)
-    assert not damaged.cluster.cores[3].host.replicas.is_recovering
+    assert not replica_set_of(damaged.cluster.cores[3]).is_recovering
 
 
 def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,6 +6,7 @@ from node.management.alarms import clients
 from node.session.pending_requests import Task
 from tests.management.api.simulated import apis_of
 from tests.management.watched import Watched
+from tests.node.parts import context_of, requests_of
 
 pytestmark = pytest.mark.plants_faults
 
@@ -33,7 +34,7 @@ def test_request_gets_500_and_the_next_one_works(watched, monkeypatch):
         answer = api("GET", "vhosts")
     assert (answer.status, answer.json) == (500, {"error": "internal_error", "reason": "unexpected KeyError"})
     assert api("GET", "vhosts").status == 200
-    assert api.core.frontend.context.faults.counts == {"connection": 0, "link": 0, "request": 1, "node": 0}
+    assert context_of(api.core).faults.counts == {"connection": 0, "link": 0, "request": 1, "node": 0}
 
 
 def test_alarm_names_the_place_and_ends_by_itself(watched, monkeypatch):
@@ -43,7 +44,7 @@ def test_alarm_names_the_place_and_ends_by_itself(watched, monkeypatch):
         yield from task.sleep(100)
         raise KeyError("a user's secret")
 
-    watched.cluster.cores[1].frontend.context.requests.run(broken)
+    requests_of(watched.cluster.cores[1]).run(broken)
     with watched.advice_of("internal_error") as text:
         assert "(KeyError in " in text and ".broken, line " in text
         assert "secret" not in text

@@ -9,6 +9,7 @@ import pytest
 from cluster.membership import roster_changes
 from cluster.roster import Profile
 from tests.management.watched import Watched
+from tests.node.parts import groups_of
 from tests.sim.limits import Limits
 
 
@@ -60,13 +61,13 @@ def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
         return [
             node
             for node, core in cores.items()
-            for group in core.host.groups.values()
+            for group in groups_of(core).values()
             if group.gateway is not None and node not in group.configuration.voters
         ]
 
     watched.run_until(copies)
     node = copies()[0]
-    for group in cores[node].host.groups.values():
+    for group in groups_of(cores[node]).values():
         if group.gateway is not None and node not in group.configuration.voters:
             group.gateway.leader = 0  # as when no status has come for a while
     assert watched.status(node).unready_reason() is None

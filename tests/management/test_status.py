@@ -10,6 +10,7 @@ from node.management.alarms.replicas import SKEW_DURATION_MS_MAX
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS, NOT_LOOPBACK
 from tests.management.simulated_status import HOUR, DamagedMessage, status_of
+from tests.node.parts import replica_at
 from tests.sim.cluster import SimCluster
 
 
@@ -135,7 +136,7 @@ def test_log_that_is_ahead_is_an_alarm_on_its_leader() -> None:
         sim.wall_ms = 0
         world.start(node)
     world.run(until_ms=world.now_ms + 3_000)
-    leader = next(node for node, core in cluster.cores.items() if core.host.groups[1].leads)
+    leader = next(node for node, core in cluster.cores.items() if replica_at(core, 1).leads)
     status = status_of(cluster, leader, {})
     assert status.alarms() == []
     world.run(until_ms=world.now_ms + SKEW_DURATION_MS_MAX + 1_000)
@@ -162,11 +163,11 @@ def test_leader_reports_lagging_replicas_of_reachable_nodes() -> None:
     cluster = SimCluster(1, shards=1)
     world = cluster.world
     world.run(until_ms=world.now_ms + 2_000)
-    old = next(node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader)
+    old = next(node for node, core in cluster.cores.items() if replica_at(core, 1).raft.is_leader)
     cluster.crash(old)
     world.run(until_ms=world.now_ms + 3_000)
     new = next(
-        node for node, core in cluster.cores.items() if core.host.groups[1].raft.is_leader and node != old
+        node for node, core in cluster.cores.items() if replica_at(core, 1).raft.is_leader and node != old
     )
     status = status_of(cluster, new, {})
     assert status.attention() == {"alarms": [], "behind": [], "partitions": [], "being_drained": False}

@@ -22,6 +22,7 @@ from node.session.monitoring.taps import BUFFERED_COPIES_MAX, TAPS_MAX, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
 from tests.multiplying.memory_scene import GUEST, TRANSACTIONS, WARM_UP, Create, Peer, Row, Scene, Speaker
+from tests.node.parts import context_of, health_of
 from tests.protocols.amqp10 import client as amqp10
 from tests.protocols.amqp10.session.simulated import request
 from tests.protocols.mqtt import client as mqtt
@@ -471,7 +472,7 @@ def _stream_publisher(reference: str, number: int) -> bytes:
 def _waiting_offset(scene: Scene) -> Create:
     store = _in_stream(lambda number: stream.store_offset(f"{number:0255}", "s", 1), scene)
     scene.wait(0.25)
-    scene.core.host.health.set_shortage(Health.LOW_ON_MEMORY)
+    health_of(scene.core).set_shortage(Health.LOW_ON_MEMORY)
     scene.core.memory_reports.report(*Room(0, 16 << 20))
     scene.wait(0.25)
     return store
@@ -659,9 +660,7 @@ def _tap(scene: Scene) -> Create:
 
     def create(number: int) -> None:
         key = str(number)
-        scene.core.frontend.context.taps.read(
-            key, key, Target("/", "amq.topic", key, lambda each, _: each == key)
-        )
+        context_of(scene.core).taps.read(key, key, Target("/", "amq.topic", key, lambda each, _: each == key))
         client.publish(key, *[bytes(5_000)] * BUFFERED_COPIES_MAX, exchange="amq.topic")
 
     return create

@@ -16,6 +16,7 @@ from node.relay import effect_codec, payload
 from node.relay.frames import FrameCodec
 from node.relay.payload import Span
 from node.session.flow_control.memory_guard import Room
+from tests.node.parts import host_of
 from tests.relay.samples import EFFECTS, record
 from tests.sim.cluster import SimCluster
 
@@ -55,7 +56,7 @@ def test_effects_that_end_anywhere_are_a_protocol_error() -> None:
 def test_malformed_fetch_is_a_protocol_error(message: PeerMessage) -> None:
     cores = SimCluster(1, nodes=2, shards=1).cores
     with pytest.raises(PeerProtocolError):
-        cores[1].receive(Envelope(2, cores[2].host.options.boot, 0, peer_messages=[message]))
+        cores[1].receive(Envelope(2, host_of(cores[2]).options.boot, 0, peer_messages=[message]))
 
 
 def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
@@ -69,7 +70,7 @@ def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
 
     core.relay._read = gone
     requests = [RecordsRequest(1, (Span(1, 18, first, 1),)) for first in range(3)]
-    core.receive(Envelope(2, cluster.cores[2].host.options.boot, 0, peer_messages=requests))
+    core.receive(Envelope(2, host_of(cluster.cores[2]).options.boot, 0, peer_messages=requests))
     for _ in range(4):
         sizes.append(core.relay.frames.sent_bytes)
         core.relay.tick()
@@ -103,7 +104,7 @@ def test_large_answers_wait_until_the_earlier_ones_have_left_and_small_ones_do_n
         return large, rest // 1_000
 
     for repeated in (requests, requests[:2]):
-        core.receive(Envelope(2, cluster.cores[2].host.options.boot, 0, peer_messages=repeated))
+        core.receive(Envelope(2, host_of(cluster.cores[2]).options.boot, 0, peer_messages=repeated))
         core.relay.tick()
         assert answered() == (1, 1)
     core.relay.unsent_bytes = lambda: 0

@@ -9,6 +9,7 @@ from node.management.alarms.finding import Text, mention
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.management.advice import advice_of
+from tests.node.parts import memory_guard_of
 from tests.session.delivery.stream_clients import offsets, reader, writer
 from tests.session.loopback import Loopback
 
@@ -30,7 +31,7 @@ class Machine:
 
     def wait(self, seconds: float, holders: str | None = None) -> None:
         self.now_s += seconds
-        if self.process.poll(self.broker.frontend.context.memory, Text(holders) if holders else None):
+        if self.process.poll(memory_guard_of(self.broker), Text(holders) if holders else None):
             self.process.write()
 
     def fail(self) -> None:

@@ -28,6 +28,7 @@ from node.management.actions import NodeActions
 from node.management.view.node import NodeView
 from tests.amqp_client import Confirmed, Received
 from tests.broker.queues.whole_state import state_bytes
+from tests.node.parts import handles_of, peers_of
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import cut
@@ -47,7 +48,7 @@ class Interrupted(Exception):
 def ask_all(cluster: SimCluster, node: int, request: Query, skipped: Collection[int] = ()) -> list[Any]:
     """As a query of the node, through JSON."""
     world, replies = cluster.world, []
-    for other in (node, *cluster.cores[node].host.peers):
+    for other in (node, *peers_of(cluster.cores[node])):
         if other not in cluster.running() or other in skipped:
             continue
         if other == node or not (world.rules[node, other].cut or world.rules[other, node].cut):
@@ -199,9 +200,7 @@ class Story:
 
         cluster.world.on_send.append(starve)
         for number in range(2):
-            replicas = [
-                (node, group) for node in self.survivors for group in cluster.cores[node].host.handles
-            ]
+            replicas = [(node, group) for node in self.survivors for group in handles_of(cluster.cores[node])]
             starved.update([each for each in replicas if chance.random() < 0.5])
             wait(cluster, chance.choice((0, 3_000, 3_000)))
             self._declare(client, f"late{number}")

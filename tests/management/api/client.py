@@ -39,6 +39,7 @@ from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin, Output, Write
 from node.system.log_buffer import LogBuffer
 from tests.management.status_source import FakeStatusSource
+from tests.node.parts import backups_of
 from tests.node.single_node import SingleNode
 from tests.session.client import Client
 
@@ -136,7 +137,7 @@ class ApiDriver:
             [OpenPort("amqp", "h", 5672)],
             queries,
             ClusterStats(self.here, queries),
-            Backups(self.core.host.backups, self.alone.turn, cluster_id="c1", cluster_name="warren"),
+            Backups(backups_of(self.core), self.alone.turn, cluster_id="c1", cluster_name="warren"),
             lambda: [(Path("n1.pem"), dt.datetime.now(dt.UTC) + dt.timedelta(days=40))],
             links=LinkManager(self.core, cast("Any", None), ManagerOptions("warren"), lambda _report: None),
         )

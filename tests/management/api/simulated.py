@@ -20,6 +20,7 @@ from node.management.view.node import NodeView
 from node.system.log_buffer import LogBuffer
 from tests.management.api.client import ApiDriver, Response
 from tests.management.simulated_status import status_of
+from tests.node.parts import backups_of
 from tests.sim.cluster import SimCluster
 from tests.sim.world import START_MS, World
 
@@ -78,7 +79,7 @@ class SimulatedApi(ApiDriver):
         queries = Queries(node, core.names, self._query)
         stats = ClusterStats(self.here, queries)
         status = status_of(cluster, node, {}, stats)
-        backups = Backups(core.host.backups, wake, cluster_id="c1", cluster_name="warren")
+        backups = Backups(backups_of(core), wake, cluster_id="c1", cluster_name="warren")
         changes = Administration(core, wake, queries)
         self.node = ManagedNode(
             self.view, status, changes, actions, cast("Any", None), [], queries, stats, backups, links=links

@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.version import Behaviour
 from tests.management.api.client import ApiDriver
+from tests.node.parts import host_of
 
 
 @pytest.mark.parametrize(
@@ -18,7 +19,7 @@ from tests.management.api.client import ApiDriver
 def test_unfinished_upgrade_is_the_first_refusal(method: str, path: str) -> None:
     api = ApiDriver()
     api.add_user("watcher", "monitoring")
-    api.core.metadata.version = api.core.host.options.version = Behaviour.RELEASE_0_3 - 1
+    api.core.metadata.version = host_of(api.core).options.version = Behaviour.RELEASE_0_3 - 1
     assert api(method, path, {}, user="watcher").status == 401
     assert "newest release" in api(method, path, {}).json["reason"]
     assert api("GET", "cluster-name").status == 200

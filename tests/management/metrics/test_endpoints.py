@@ -15,6 +15,7 @@ from node.management.metrics.queues import CONSUMERS, READY, lines
 from node.protocols.amqp091.wire import methods as m
 from tests.management import status_source
 from tests.management.api.client import ApiDriver
+from tests.node.parts import consumers_of
 
 Series = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
@@ -191,7 +192,7 @@ def test_consumer_whose_client_is_gone_counts_for_no_protocol(api: ApiDriver) ->
     frontend = api.core.frontend
     frontend.counters.protocol_traffic("amqp10", "/")
     assert _value(_scrape(api), "rabbitmq_global_consumers") == 1
-    (consumer,) = frontend.context.consumers.by_id.values()
+    (consumer,) = consumers_of(frontend).by_id.values()
     consumer.suspend()
     assert _value(_scrape(api), "rabbitmq_global_consumers") == 0
 

@@ -20,6 +20,7 @@ from node.session.monitoring.latencies import (
     pack_times,
 )
 from node.session.monitoring.stats import STUCK_FACTOR, STUCK_MS
+from tests.node.parts import context_of
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -191,7 +192,7 @@ def test_batches_stay_few_and_counts_true_however_many_messages_are_held() -> No
     scene, rng, count = Scene(), random.Random(1), 5 * BATCHES_MAX
     record = scene.broker.metadata.topology.queue("/", "work")
     assert record is not None
-    stopwatch = scene.broker.frontend.context.stopwatch
+    stopwatch = context_of(scene.broker).stopwatch
     progress, end_ms = AckProgress(stopwatch), 10 * count
     for number in range(count):
         progress.sent(record.uid, Slice(1, 0, 0, 1, 1 + number), 1, 0, 10 * number)

@@ -18,6 +18,7 @@ from node.session.flow_control.output_budget import OutputBudget
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ConnectionGone, Received, Replied
 from tests.broker.queues.copying import seal_queue
+from tests.node.parts import consumers_of, known_leader
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
@@ -198,7 +199,7 @@ def test_message_of_a_fanout_that_waits_for_its_turn_follows_its_queue(monkeypat
     for name in ("q", *names):
         client.amqp.bind(1, name, "amq.fanout", "")
         client.amqp.consume(1, name, name)
-    consumers = cluster.cores[2].frontend.context.consumers
+    consumers = consumers_of(cluster.cores[2])
     monkeypatch.setattr(Fanouts, "step", lambda _: consumers.due.clear())
     client.amqp.publish(1, "amq.fanout", "", b"7")
     client.flush()
@@ -262,7 +263,7 @@ def test_time_for_claims_begins_anew_with_a_leader_of_the_target(monkeypatch):
     holding_three(cluster)
     with cutover(cluster, uid, "before the claim"):
         wait(cluster, 1_500)
-        leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
+        leader = known_leader(cluster.cores[1], record_of(cluster).group)
         assert leader == 3
         cluster.crash(leader)
         wait(cluster, 1_500)

@@ -13,6 +13,7 @@ from node.management.view.node import NodeView
 from node.protocols.mqtt.session.service import MqttService
 from tests.management.api.client import ApiDriver
 from tests.management.api.simulated import apis_of
+from tests.node.parts import groups_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 
@@ -56,7 +57,7 @@ def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: 
 @pytest.mark.parametrize("nodes", [3, 5], ids=["with all replicas", "without some"])
 def test_reading_sessions_writes_to_no_log(nodes: int) -> None:
     def logged() -> list[int]:
-        return [group.applied for core in fleet.cores.values() for group in core.host.groups.values()]
+        return [group.applied for core in fleet.cores.values() for group in groups_of(core).values()]
 
     fleet = Fleet(nodes)
     fleet.change(changes.add_user(0, "guest", b"", b"", ("administrator",)))
