@@ -6,6 +6,7 @@ from typing import Literal
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.multiraft.host import Host
+from cluster.multiraft.idle_mode import IdleMode
 from node.broker.queues.machine import QueueMachine
 from node.control.auditor import Auditor
 from node.control.drain import ClientDrain
@@ -24,6 +25,8 @@ from node.session.control_loop import ControlLoop, Service
 from node.session.frontend import Frontend
 
 PASS_TICKS = 1_000 // TICK_MS
+
+Event = Literal["start_pass", "on_metadata", "on_metadata_turn", "on_contacts", "on_prefetch"]
 
 
 class ControlLoops:
@@ -78,6 +81,7 @@ class ControlLoops:
             QueueFlows(host, frontend, queues, changed=self.changed_groups),
             self.leader_tasks,
             self._quotas,
+            _Passes(self, host.idle_mode),
             self.placement,
             self.usage_reports,
             self.reconciler,
@@ -96,18 +100,10 @@ class ControlLoops:
         self.in_turns = self._by_hook["on_turn"]
 
     def tick(self) -> None:
-        ticks, idle_mode = self._host.clock.ticks, self._host.idle_mode
-        is_pass = ticks % PASS_TICKS == 0 and not idle_mode.skips_group_passes
-        in_ticks, in_passes = self._by_hook["tick"], self._by_hook["start_pass"]
-        is_busy = has_failed = False
-        for loop in self._table if is_pass else in_ticks:
-            if is_pass and loop in in_passes:
-                try:
-                    loop.start_pass()
-                except Exception as error:  # noqa: BLE001 - the boundary
-                    self.contain(loop, error)
+        ticks, is_busy, has_failed = self._host.clock.ticks, False, False
+        for loop in self._by_hook["tick"]:
             try:
-                if ticks % loop.period_ticks == 0 and loop in in_ticks:
+                if ticks % loop.period_ticks == 0:
                     is_busy |= loop.tick()
             except Exception as error:  # noqa: BLE001 - the boundary
                 self.contain(loop, error)
@@ -115,9 +111,9 @@ class ControlLoops:
         if not has_failed:  # or that loop would never learn of these changes
             self.changed_groups.clear()
         if is_busy:
-            idle_mode.note_activity()
+            self._host.idle_mode.note_activity()
 
-    def notify(self, hook: Literal["on_metadata", "on_metadata_turn", "on_contacts", "on_prefetch"]) -> None:
+    def notify(self, hook: Event) -> None:
         for loop in self._by_hook[hook]:
             try:
                 getattr(loop, hook)()
@@ -128,3 +124,17 @@ class ControlLoops:
         if loop.is_critical:
             raise error
         self._frontend.context.faults.contain(None, error)
+
+
+class _Passes(ControlLoop):
+    """Starts the passes of all loops. Those after it in the table go on with theirs in the same tick."""
+
+    period_ticks = PASS_TICKS
+
+    def __init__(self, loops: ControlLoops, idle_mode: IdleMode) -> None:
+        self._loops, self._idle_mode = loops, idle_mode
+
+    def tick(self) -> bool:
+        if not self._idle_mode.skips_group_passes:
+            self._loops.notify("start_pass")
+        return False

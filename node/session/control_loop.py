@@ -26,7 +26,7 @@ class ControlLoop:
         return False
 
     def start_pass(self) -> None:
-        """About once a second, before `tick`. A deeply idle node leaves most passes out."""
+        """About once a second. A deeply idle node leaves most passes out."""
 
     def on_metadata(self) -> None:
         """The metadata has changed. Nothing is routed by the new state before this call."""
