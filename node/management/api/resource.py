@@ -72,7 +72,7 @@ class Resource:
     Args:
         path: below `/api`. A segment in braces is a path parameter.
         read_tag: required for GET.
-        write_tag: required for the other methods.
+        write_tag: required for the other methods. Both tags are inherited.
         is_long: its responses can take many megabytes, so each user gets one at a time.
         is_bulk: it transfers all definitions: the body limit scales with memory, and there is no timeout.
         serves_retired: none of its methods changes messages or definitions, so a retired cluster allows them all.
@@ -86,8 +86,8 @@ class Resource:
     registered: ClassVar[list["Resource"]] = []
     required_versions: ClassVar[Mapping[str, Behaviour]] = {}
     parts: ClassVar[tuple[str, ...]]
-    read_tag: ClassVar[Tag]
-    write_tag: ClassVar[Tag]
+    read_tag: ClassVar[Tag] = Tag.MANAGEMENT
+    write_tag: ClassVar[Tag] = Tag.MANAGEMENT
     is_long: ClassVar[bool]
     is_bulk: ClassVar[bool]
     is_deprecated: ClassVar[bool]
@@ -97,8 +97,8 @@ class Resource:
     def __init_subclass__(
         cls,
         path: str,
-        read_tag: Tag = Tag.MANAGEMENT,
-        write_tag: Tag = Tag.MANAGEMENT,
+        read_tag: Tag | None = None,
+        write_tag: Tag | None = None,
         *,
         is_long: bool = False,
         is_bulk: bool = False,
@@ -107,8 +107,8 @@ class Resource:
         operation: str = "",
     ) -> None:
         cls.parts = tuple(path.split("/"))
-        cls.read_tag = read_tag
-        cls.write_tag = write_tag
+        cls.read_tag = read_tag or cls.read_tag
+        cls.write_tag = write_tag or cls.write_tag
         cls.is_long = is_long
         cls.is_bulk = is_bulk
         cls.is_deprecated = is_deprecated

@@ -28,19 +28,17 @@ class FederationLinks(Resource, path="federation-links", read_tag=Tag.MONITORING
         return Listing([_status(request, row) for row in rows])
 
 
-class FederationLinksOfVhost(FederationLinks, path="federation-links/{vhost}", read_tag=Tag.MONITORING):
+class FederationLinksOfVhost(FederationLinks, path="federation-links/{vhost}"):
     """Federation links of a virtual host."""
 
 
-class FederationLinksDown(FederationLinks, path="federation-links/state/down", read_tag=Tag.MONITORING):
+class FederationLinksDown(FederationLinks, path="federation-links/state/down"):
     """Federation links that neither run nor start."""
 
     hidden_states = _UP_STATES
 
 
-class FederationLinksDownOfVhost(
-    FederationLinksDown, path="federation-links/{vhost}/state/down", read_tag=Tag.MONITORING
-):
+class FederationLinksDownOfVhost(FederationLinksDown, path="federation-links/{vhost}/state/down"):
     """Federation links of a virtual host that neither run nor start."""
 
 

@@ -23,7 +23,7 @@ class Shovels(Resource, path="shovels", read_tag=Tag.MONITORING):
         return [_status(request, row) for row in sorted(rows, key=lambda row: (row["vhost"], row["name"]))]
 
 
-class ShovelsOfVhost(Shovels, path="shovels/{vhost}", read_tag=Tag.MONITORING):
+class ShovelsOfVhost(Shovels, path="shovels/{vhost}"):
     """Shovels of a virtual host."""
 
 

@@ -105,7 +105,5 @@ class DeprecatedFeatures(Resource, path="deprecated-features", read_tag=Tag.ADMI
         return []
 
 
-class DeprecatedFeaturesInUse(
-    DeprecatedFeatures, path="deprecated-features/used", read_tag=Tag.ADMINISTRATOR
-):
+class DeprecatedFeaturesInUse(DeprecatedFeatures, path="deprecated-features/used"):
     """RabbitMQ's deprecated features in use."""

@@ -154,12 +154,7 @@ class OperatorPoliciesOfVhost(PoliciesOfVhost, path="operator-policies/{vhost}")
     is_operator = True
 
 
-class OneOperatorPolicy(
-    OnePolicy,
-    path="operator-policies/{vhost}/{policy}",
-    read_tag=Tag.POLICYMAKER,
-    write_tag=Tag.ADMINISTRATOR,
-):
+class OneOperatorPolicy(OnePolicy, path="operator-policies/{vhost}/{policy}", write_tag=Tag.ADMINISTRATOR):
     """One operator policy."""
 
     is_operator = True

@@ -41,11 +41,11 @@ class DedupIds(Resource, path="dedup-ids", write_tag=Tag.ADMINISTRATOR):
         return await _forget(request, RememberedState.DEDUP_IDS)
 
 
-class DedupIdsOfVhost(DedupIds, path="dedup-ids/{vhost}", write_tag=Tag.ADMINISTRATOR):
+class DedupIdsOfVhost(DedupIds, path="dedup-ids/{vhost}"):
     """The `x-dedup-id`s that the queues of one virtual host remember."""
 
 
-class DedupIdsOfQueue(DedupIds, path="dedup-ids/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR):
+class DedupIdsOfQueue(DedupIds, path="dedup-ids/{vhost}/{queue}"):
     """The `x-dedup-id`s that one queue remembers."""
 
 
@@ -58,13 +58,11 @@ class StoredOffsets(Resource, path="stored-offsets", write_tag=Tag.ADMINISTRATOR
         return await _forget(request, RememberedState.STORED_OFFSETS, request.params(UnusedParams).before_ms)
 
 
-class StoredOffsetsOfVhost(StoredOffsets, path="stored-offsets/{vhost}", write_tag=Tag.ADMINISTRATOR):
+class StoredOffsetsOfVhost(StoredOffsets, path="stored-offsets/{vhost}"):
     """The stored offsets of the streams of one virtual host."""
 
 
-class StoredOffsetsOfStream(
-    StoredOffsets, path="stored-offsets/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR
-):
+class StoredOffsetsOfStream(StoredOffsets, path="stored-offsets/{vhost}/{queue}"):
     """The stored offsets of one stream."""
 
 
@@ -77,13 +75,11 @@ class PublisherNames(Resource, path="publisher-names", write_tag=Tag.ADMINISTRAT
         return await _forget(request, RememberedState.PUBLISHER_NAMES, request.params(UnusedParams).before_ms)
 
 
-class PublisherNamesOfVhost(PublisherNames, path="publisher-names/{vhost}", write_tag=Tag.ADMINISTRATOR):
+class PublisherNamesOfVhost(PublisherNames, path="publisher-names/{vhost}"):
     """The names of publishers that the streams of one virtual host remember."""
 
 
-class PublisherNamesOfStream(
-    PublisherNames, path="publisher-names/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR
-):
+class PublisherNamesOfStream(PublisherNames, path="publisher-names/{vhost}/{queue}"):
     """The names of publishers that one stream remembers."""
 
 
