@@ -33,30 +33,31 @@ def add_command(
     word: str,
     run: CommandHandler,
     text: str,
-    example: str,
+    example: str = "",
     *,
     has_vhost: bool = False,
     of: str = "",
 ) -> argparse.ArgumentParser:
     """Add a command with the common options; the caller adds its own.
 
-    `text` is its help in a few words, and `example` a command line that can be copied. `of`: see `add_name_argument`.
+    `text` is its help in a few words, and `example` what follows the command's own words in its example.
+    `of`: see `add_name_argument`. If that is in a virtual host, the command takes --vhost, as with `has_vhost`.
     """
     parser = commands.add_parser(
         word,
         help=text,
         description=f"{text[0].upper()}{text[1:]}.",
-        epilog=f"example:\n  {example}",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         allow_abbrev=False,
     )
+    parser.epilog = format_example(parser, example)
     # A default here would hide what stands before the last word: `warren queues --vhost shop list`.
     parser.add_argument(
         "--url",
         default=argparse.SUPPRESS,
         help=f"any node, as http://user:password@host:port (default: {URL_VARIABLE}, then this machine)",
     )
-    if has_vhost:
+    if has_vhost or (of and f"{of}s" not in _GLOBAL_COLLECTIONS):
         vhost = parser.add_argument(
             "--vhost", default=argparse.SUPPRESS, metavar="NAME", help="virtual host (default: /)"
         )
@@ -67,13 +68,17 @@ def add_command(
     return parser
 
 
+def format_example(parser: argparse.ArgumentParser, arguments: str) -> str:
+    return f"example:\n  {parser.prog} {arguments}".rstrip()
+
+
 def _call(run: CommandHandler, options: argparse.Namespace) -> int:
     run(ApiClient(options.url), options)
     return 0
 
 
 def add_list_command(
-    commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
+    commands: Commands, word: str, listing: Listing, text: str, example: str = "", *, has_vhost: bool = False
 ) -> argparse.ArgumentParser:
     """Add a command that prints a list, with --json and --columns."""
     parser = add_command(commands, word, _list_handler(word, listing), text, example, has_vhost=has_vhost)
@@ -88,15 +93,14 @@ def add_list_command(
 
 
 def add_group(
-    commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
+    commands: Commands, word: str, listing: Listing, text: str, example: str = "", *, has_vhost: bool = False
 ) -> Commands:
     """Add a group of subcommands. Without a subcommand it prints a list."""
     run = _list_handler(word, listing)
     parser = add_list_command(commands, word, run, text, example, has_vhost=has_vhost)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
-    add_list_command(
-        group, "list", run, f"list {word}, as without a command", f"{example} --json", has_vhost=has_vhost
-    )
+    explicit = add_list_command(group, "list", run, f"list {word}, as without a command", has_vhost=has_vhost)
+    explicit.epilog = f"{parser.epilog} --json"
     return group
 
 

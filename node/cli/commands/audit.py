@@ -22,7 +22,7 @@ _COLUMNS = {
 
 def add_audit(commands: Commands) -> None:
     parser = add_list_command(
-        commands, "audit", _list, "show who has changed or deleted what", "warren audit orders --since 2d"
+        commands, "audit", _list, "show who has changed or deleted what", "orders --since 2d"
     )
     parser.add_argument("name", nargs="?", help="only this queue, exchange, policy, user or other thing")
     parser.add_argument("--vhost", metavar="NAME", default=argparse.SUPPRESS, help="only this virtual host")

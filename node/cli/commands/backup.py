@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Sequence
 
-from node.cli.arguments import Commands, add_command, add_json, count
+from node.cli.arguments import Commands, add_command, add_json, count, format_example
 
 TARGET_HELP = "a folder, or s3://bucket/prefix"
 
@@ -21,7 +21,8 @@ def add_backup(commands: Commands) -> None:
     parser.set_defaults(imply_command=lambda words: _default_to_create(words, list(group.choices)))
 
     text = "take a backup; after the first one in a target, copy only what is new"
-    create = add_command(group, "create", lambda *_: None, text, "warren backup /var/backups/warren --keep 7")
+    create = add_command(group, "create", lambda *_: None, text)
+    create.epilog = format_example(parser, "/var/backups/warren --keep 7")
     create.add_argument("target", help=TARGET_HELP)
     create.add_argument("--keep", type=count, metavar="N", help="then delete all but the newest N backups")
     create.add_argument("--full", action="store_true", help="share no file with earlier backups")

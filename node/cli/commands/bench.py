@@ -37,8 +37,8 @@ _COLUMNS = {
 
 def add_bench(commands: Commands) -> None:
     parser = add_command(
-        commands, "bench", _bench, "test how fast a cluster is", "warren bench --seconds 20 --size 1000", has_vhost=True
-    )  # fmt: skip
+        commands, "bench", _bench, "test how fast a cluster is", "--seconds 20 --size 1000", has_vhost=True
+    )
     add_json(parser)
     parser.add_argument("--seconds", type=count, default=10, metavar="N", help="how long (default: 10)")
     parser.add_argument(

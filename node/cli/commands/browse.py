@@ -28,7 +28,7 @@ _COLUMNS = {
 def add_browse(commands: Commands) -> None:
     browse = add_command(
         commands, "browse", _browse, "list the messages of a queue without consuming or marking them",
-        "warren browse orders --header customer=anna", has_vhost=True, of="queue",
+        "orders --header customer=anna", of="queue",
     )  # fmt: skip
     browse.add_argument("--count", type=count, default=20, help="how many at most (20)")
     browse.add_argument(

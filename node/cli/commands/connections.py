@@ -60,29 +60,17 @@ STUCK_NOTES_MAX = 5
 
 def add_connections(commands: Commands) -> None:
     group = add_group(
-        commands,
-        "connections",
-        _CONNECTION_COLUMNS,
-        "list connections of clients, or close them",
-        "warren connections",
+        commands, "connections", _CONNECTION_COLUMNS, "list connections of clients, or close them"
     )
-    close = add_command(
-        group,
-        "close",
-        _close,
-        "close connections",
-        "warren connections close --user anna --reason maintenance",
-    )
+    close = add_command(group, "close", _close, "close connections", "--user anna --reason maintenance")
     close.add_argument("connection", nargs="?", help="name of the connection, as in the list")
     add_name_completer(
         close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users"
     )
     close.add_argument("--reason", metavar="TEXT", help="reason that the clients get")
-    add_list_command(
-        commands, "channels", _CHANNEL_COLUMNS, "list the channels of all connections", "warren channels"
-    )
+    add_list_command(commands, "channels", _CHANNEL_COLUMNS, "list the channels of all connections")
     text = "list the consumers of all queues, the stuck ones first, and how long messages wait"
-    consumers = add_list_command(commands, "consumers", _list_consumers, text, "warren consumers")
+    consumers = add_list_command(commands, "consumers", _list_consumers, text)
     consumers.add_argument(
         "--state", choices=("stuck", "slow", "healthy", "idle"), help="only those in this state"
     )

@@ -33,8 +33,7 @@ def add_definitions(commands: Commands) -> None:
         ("import", _import, "create or update all that a file defines; nothing is deleted"),
     )
     for word, run, text in words:
-        example = f"warren definitions {word} definitions.json"
-        command = add_command(group, word, run, text, example, has_vhost=True)
+        command = add_command(group, word, run, text, "definitions.json", has_vhost=True)
         command.add_argument(
             "file", type=Path, nargs="?", default=STDIO, help="the file (standard input or output)"
         )

@@ -18,13 +18,9 @@ _COLUMNS = {field.upper(): field for field in ("name", *_SIZE_FIELDS, "shrink", 
 
 
 def add_disks(commands: Commands) -> None:
-    group = add_group(
-        commands, "disks", _list, "list the sizes of the stores, or shrink or scrub them", "warren disks"
-    )
-    shrink = add_command(
-        group, "shrink", _shrink, "give unused space back to the file system", "warren disks shrink n1"
-    )
-    scrub = add_command(group, "scrub", _scrub, "verify and repair all stored data", "warren disks scrub n1")
+    group = add_group(commands, "disks", _list, "list the sizes of the stores, or shrink or scrub them")
+    shrink = add_command(group, "shrink", _shrink, "give unused space back to the file system", "n1")
+    scrub = add_command(group, "scrub", _scrub, "verify and repair all stored data", "n1")
     for command in (shrink, scrub):
         names = command.add_argument("names", nargs="*", metavar="NAME", help="the nodes; by default all")
         add_name_completer(names, "members")

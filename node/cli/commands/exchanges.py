@@ -28,17 +28,11 @@ _BINDING_COLUMNS = {
 
 def add_exchanges(commands: Commands) -> None:
     group = add_group(
-        commands,
-        "exchanges",
-        _EXCHANGE_COLUMNS,
-        "list exchanges, or change them",
-        "warren exchanges",
-        has_vhost=True,
+        commands, "exchanges", _EXCHANGE_COLUMNS, "list exchanges, or change them", has_vhost=True
     )
     declare = add_command(
-        group, "declare", _declare, "declare an exchange", "warren exchanges declare shop --type topic",
-        has_vhost=True,
-    )  # fmt: skip
+        group, "declare", _declare, "declare an exchange", "shop --type topic", has_vhost=True
+    )
     declare.add_argument("exchange", help="name of the exchange")
     declare.add_argument(
         "--type", default="direct", help="direct, fanout, topic, headers or another (direct)"
@@ -51,15 +45,7 @@ def add_exchanges(commands: Commands) -> None:
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last binding")
     declare.add_argument("--internal", action="store_true", help="only other exchanges may send to it")
     add_name_value_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
-    delete = add_command(
-        group,
-        "delete",
-        _delete,
-        "delete an exchange",
-        "warren exchanges delete shop",
-        has_vhost=True,
-        of="exchange",
-    )
+    delete = add_command(group, "delete", _delete, "delete an exchange", "shop", of="exchange")
     delete.add_argument("--if-unused", action="store_true", help="only if nothing is bound to it")
 
 
@@ -82,21 +68,13 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def add_bindings(commands: Commands) -> None:
-    group = add_group(
-        commands,
-        "bindings",
-        _BINDING_COLUMNS,
-        "list bindings, or change them",
-        "warren bindings",
-        has_vhost=True,
-    )
+    group = add_group(commands, "bindings", _BINDING_COLUMNS, "list bindings, or change them", has_vhost=True)
     words = (
         ("add", _bind, "bind a queue to an exchange"),
         ("delete", _unbind, "delete a binding"),
     )
     for word, run, text in words:
-        example = f'warren bindings {word} shop invoices --key "invoice.*"'
-        parser = add_command(group, word, run, text, example, has_vhost=True)
+        parser = add_command(group, word, run, text, 'shop invoices --key "invoice.*"', has_vhost=True)
         add_name_completer(parser.add_argument("exchange", help="where the messages come from"), "exchanges")
         add_name_completer(parser.add_argument("destination", help="the queue that gets them"), "queues")
         parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")

@@ -11,9 +11,9 @@ from node.cli.times import TIME_HELP, parse_time_ms
 
 
 def add_forget_ids(queues: Commands) -> None:
-    text, example = "forget the x-dedup-ids that queues remember", "warren queues forget-ids orders"
+    text = "forget the x-dedup-ids that queues remember"
     run = partial(_forget, "dedup-ids", "id")
-    _add_scope(add_command(queues, "forget-ids", run, text, example, has_vhost=True), "queue")
+    _add_scope(add_command(queues, "forget-ids", run, text, "orders", has_vhost=True), "queue")
 
 
 def add_forget_names(streams: Commands) -> None:
@@ -21,7 +21,7 @@ def add_forget_names(streams: Commands) -> None:
         ("forget-offsets", "stored-offsets", "stored offset", "forget the offsets of readers that have left"),
         ("forget-publishers", "publisher-names", "name", "forget the names of publishers that have left"),
     ):
-        example = f"warren streams {word} --all --before 7d"
+        example = "--all --before 7d"
         parser = add_command(streams, word, partial(_forget, resource, noun), text, example, has_vhost=True)
         _add_scope(parser, "stream")
         parser.add_argument(

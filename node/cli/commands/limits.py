@@ -12,22 +12,14 @@ _COLUMNS = {"OF": "of", "NAME": "name", "LIMITS": "value"}
 
 
 def add_limits(commands: Commands) -> None:
-    group = add_group(commands, "limits", _list, "list limits, or change them", "warren limits")
-    set_ = add_command(
-        group,
-        "set",
-        _set,
-        "limit a user or a virtual host",
-        "warren limits set max-connections=10 --user anna",
-    )
+    group = add_group(commands, "limits", _list, "list limits, or change them")
+    set_ = add_command(group, "set", _set, "limit a user or a virtual host", "max-connections=10 --user anna")
     set_.add_argument(
         "limit", type=parse_name_value, metavar="NAME=NUMBER",
         help="max-connections, max-channels or max-publish-rate of a user; "
         "max-connections, max-queues, max-publish-rate or max-stored-bytes of a virtual host",
     )  # fmt: skip
-    clear = add_command(
-        group, "clear", _clear, "remove a limit", "warren limits clear max-connections --user anna"
-    )
+    clear = add_command(group, "clear", _clear, "remove a limit", "max-connections --user anna")
     clear.add_argument("limit", metavar="NAME", help="such as max-connections")
     for parser in (set_, clear):
         add_name_completer(parser.add_argument("--user", metavar="NAME", help="whose limit it is"), "users")

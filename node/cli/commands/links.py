@@ -31,7 +31,7 @@ _PARAMETER_PATH = "parameters/{component}/{vhost}/{name}"
 
 def add_links(commands: Commands) -> None:
     text = "list shovels, federation links and MQTT bridges, or change them"
-    group = add_group(commands, "links", _list, text, "warren links", has_vhost=True)
+    group = add_group(commands, "links", _list, text, has_vhost=True)
     add_create_commands(group)
     for word, run, text in (
         ("show", _show, "show all fields of a link, or of each link of an upstream"),
@@ -52,7 +52,7 @@ def add_links(commands: Commands) -> None:
             "delete a link; a source queue keeps its messages",
         ),
     ):
-        parser = add_command(group, word, run, text, f"warren links {word} orders", has_vhost=True)
+        parser = add_command(group, word, run, text, "orders", has_vhost=True)
         add_name_completer(
             parser.add_argument("name", help="name of the shovel, upstream or bridge"), "links", "parameter"
         )

@@ -13,17 +13,11 @@ _COLUMNS = {"AREA": "area", "LEVEL": "level", "DESCRIPTION": "description"}
 
 
 def add_logs(commands: Commands) -> None:
-    group = add_group(
-        commands, "logs", _list, "list the areas of the log, or change their levels", "warren logs"
-    )
-    set_ = add_command(
-        group, "set", _set, "set the log level of an area on all nodes", "warren logs set logins debug"
-    )
+    group = add_group(commands, "logs", _list, "list the areas of the log, or change their levels")
+    set_ = add_command(group, "set", _set, "set the log level of an area on all nodes", "logins debug")
     set_.add_argument("area", choices=list(AREAS), help="as `warren logs` lists them")
     set_.add_argument("level", choices=LEVELS, help="the lowest level of the lines that are written")
-    clear = add_command(
-        group, "clear", _clear, "use the level of the configuration again", "warren logs clear logins"
-    )
+    clear = add_command(group, "clear", _clear, "use the level of the configuration again", "logins")
     clear.add_argument("area", choices=list(AREAS), help="as `warren logs` lists them")
 
 

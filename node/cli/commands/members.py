@@ -12,12 +12,12 @@ from node.cli.times import format_span
 
 
 def add_members(commands: Commands) -> None:
-    nodes = add_command(commands, "nodes", _nodes, "list the members and their moves", "warren nodes")
+    nodes = add_command(commands, "nodes", _nodes, "list the members and their moves")
     add_json(nodes)
     nodes.add_argument(
         "--wait", action="store_true", help="first wait until no replica moves; queues may still do so"
     )
-    drain = add_command(commands, "drain", _drain, "take nodes out of the cluster", "warren drain n4 n5")
+    drain = add_command(commands, "drain", _drain, "take nodes out of the cluster", "n4 n5")
     add_name_completer(drain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
     drain.add_argument(
         "--all-but",
@@ -25,11 +25,11 @@ def add_members(commands: Commands) -> None:
         help="drain all other members instead, and let the named nodes stay or join again",
     )
     undrain = add_command(
-        commands, "undrain", _undrain, "cancel a drain, or let a removed node join again", "warren undrain n4"
+        commands, "undrain", _undrain, "cancel a drain, or let a removed node join again", "n4"
     )
     add_name_completer(undrain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
     replicas = add_command(
-        commands, "replicas", _replicas, "show or set how many nodes vote in each shard", "warren replicas 5"
+        commands, "replicas", _replicas, "show or set how many nodes vote in each shard", "5"
     )
     replicas.add_argument("replicas", nargs="?", type=count, metavar="N", help="3 survive one failure, 5 two")
     for command in (drain, replicas):

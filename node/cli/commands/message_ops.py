@@ -15,22 +15,19 @@ _DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
 
 
 def add_message_ops(commands: Commands) -> None:
-    _add_message_command(
-        commands, "remove", _remove, "remove messages from a queue", "warren remove orders --text test"
-    )
+    _add_message_command(commands, "remove", _remove, "remove messages from a queue", "orders --text test")
     move = _add_message_command(
-        commands, "move", _move, "move messages to another queue", "warren move orders --to tests --text test"
+        commands, "move", _move, "move messages to another queue", "orders --to tests --text test"
     )
     add_name_completer(
         move.add_argument("--to", required=True, metavar="QUEUE", help="where they go"), "queues"
     )
     _add_message_command(
-        commands, "redrive", _redrive, "send dead letters back to the queues they came from",
-        "warren redrive dead --all",
-    )  # fmt: skip
+        commands, "redrive", _redrive, "send dead letters back to the queues they came from", "dead --all"
+    )
     reschedule = _add_message_command(
         commands, "reschedule", _reschedule, "change when delayed messages are delivered",
-        "warren reschedule orders --in 10min --header customer=anna",
+        "orders --in 10min --header customer=anna",
     )  # fmt: skip
     reschedule.add_argument(
         "--in",
@@ -53,7 +50,7 @@ def duration_ms(text: str) -> int:
 def _add_message_command(
     commands: Commands, word: str, run: CommandHandler, text: str, example: str
 ) -> argparse.ArgumentParser:
-    parser = add_command(commands, word, run, text, example, has_vhost=True, of="queue")
+    parser = add_command(commands, word, run, text, example, of="queue")
     parser.add_argument(
         "--all", action="store_true", help="all messages, or all that the other options leave"
     )

@@ -33,9 +33,8 @@ EMPTY_QUEUE_POLL_S = 0.5
 
 def add_messages(commands: Commands) -> None:
     publish = add_command(
-        commands, "publish", _publish, "send a message to a queue", 'warren publish orders "two cups"',
-        has_vhost=True,
-    )  # fmt: skip
+        commands, "publish", _publish, "send a message to a queue", 'orders "two cups"', has_vhost=True
+    )
     add_name_completer(
         publish.add_argument("queue", help="the queue; with --exchange, the routing key"), "queues"
     )
@@ -46,24 +45,15 @@ def add_messages(commands: Commands) -> None:
     add_name_completer(exchange, "exchanges")
     add_name_value_pairs(publish, "--header", "header of the message")
     add_name_value_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
-    get = add_command(
-        commands,
-        "get",
-        _get,
-        "show messages of a queue",
-        "warren get orders --count 10",
-        has_vhost=True,
-        of="queue",
-    )
+    get = add_command(commands, "get", _get, "show messages of a queue", "orders --count 10", of="queue")
     get.add_argument("--count", type=count, default=1, help="how many at most (1)")
     get.add_argument(
         "--ack", "--take", dest="ack", action="store_true", help="ack them, which removes them from the queue"
     )
     add_json(get)
     consume = add_command(
-        commands, "consume", _consume, "consume messages, until Ctrl-C", "warren consume orders",
-        has_vhost=True, of="queue",
-    )  # fmt: skip
+        commands, "consume", _consume, "consume messages, until Ctrl-C", "orders", of="queue"
+    )
     consume.add_argument("--count", type=count, help="end after this many")
 
 

@@ -32,7 +32,7 @@ Entity = dict[str, Any]
 def add_import(group: Commands) -> None:
     parser = add_command(
         group, "import", _import, "import the password file and the ACL file of Mosquitto",
-        "warren mqtt import --passwords mosquitto.passwd --acl mosquitto.acl", has_vhost=True,
+        "--passwords mosquitto.passwd --acl mosquitto.acl", has_vhost=True,
     )  # fmt: skip
     parser.add_argument("--passwords", type=Path, metavar="FILE", help="its password_file")
     parser.add_argument(

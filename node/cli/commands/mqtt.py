@@ -48,18 +48,16 @@ def add_mqtt(commands: Commands) -> None:
     group = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     _add_list_commands(group)
     publish = add_command(
-        group, "publish", _publish, "send a message to a topic", "warren mqtt publish home/hall/lamp on --retain",
-        has_vhost=True,
-    )  # fmt: skip
+        group, "publish", _publish, "send a message to a topic", "home/hall/lamp on --retain", has_vhost=True
+    )
     publish.add_argument("topic", help="the topic, with slashes")
     publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
     publish.add_argument("--qos", type=int, choices=(0, 1, 2), default=1, help="quality of service (1)")
     publish.add_argument("--retain", action="store_true", help="keep it for later subscribers")
     publish.add_argument("--expiry", type=count, metavar="SECONDS", help="when the message expires (never)")
     delete = add_command(
-        group, "delete", _delete, "delete a session or a retained message", "warren mqtt delete session door-17",
-        has_vhost=True,
-    )  # fmt: skip
+        group, "delete", _delete, "delete a session or a retained message", "session door-17", has_vhost=True
+    )
     delete.add_argument("kind", choices=("session", "retained"), help="what to delete")
     delete.add_argument("name", help="the client id of the session, or the topic of the message")
     add_import(group)
@@ -67,25 +65,14 @@ def add_mqtt(commands: Commands) -> None:
 
 def _add_list_commands(group: Commands) -> None:
     sessions = add_list_command(
-        group,
-        "sessions",
-        _sessions,
-        "list sessions, or show one",
-        "warren mqtt sessions door-17",
-        has_vhost=True,
+        group, "sessions", _sessions, "list sessions, or show one", "door-17", has_vhost=True
     )
     sessions.add_argument("client_id", nargs="?", help="show this one, with its subscriptions")
     subscriptions = add_list_command(
-        group, "subscriptions", _subscriptions, "list the filters of all sessions", "warren mqtt subscriptions",
-        has_vhost=True,
-    )  # fmt: skip
+        group, "subscriptions", _subscriptions, "list the filters of all sessions", has_vhost=True
+    )
     retained = add_list_command(
-        group,
-        "retained",
-        _list_retained,
-        "list retained messages",
-        "warren mqtt retained 'home/#'",
-        has_vhost=True,
+        group, "retained", _list_retained, "list retained messages", "'home/#'", has_vhost=True
     )
     retained.add_argument(
         "filter", nargs="?", default="#", help="a topic filter (#); --json has whole payloads"

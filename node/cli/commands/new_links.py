@@ -61,9 +61,7 @@ def fetch_link_names(api: ApiClient, kind: str, vhost: str) -> list[str]:
 def _add_create_command(
     group: Commands, kind: str, run: CommandHandler, text: str, example: str
 ) -> argparse.ArgumentParser:
-    parser = add_command(
-        group, f"add-{kind}", run, text, f"warren links add-{kind} {example}", has_vhost=True
-    )
+    parser = add_command(group, f"add-{kind}", run, text, example, has_vhost=True)
     parser.add_argument("name", help=f"name of the {kind}")
     return parser
 

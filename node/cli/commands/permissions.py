@@ -19,17 +19,10 @@ _CLEAR_TOPICS_COMMAND = make_change_command(
 
 
 def add_permissions(commands: Commands) -> None:
-    group = add_group(
-        commands,
-        "permissions",
-        _COLUMNS,
-        "list permissions, or change them",
-        "warren permissions",
-        has_vhost=True,
-    )
+    group = add_group(commands, "permissions", _COLUMNS, "list permissions, or change them", has_vhost=True)
     set_ = add_command(
         group, "set", _set, "set which queues and exchanges a user may use, by patterns",
-        'warren permissions set anna --read ".*" --write "^orders"', has_vhost=True, of="user",
+        'anna --read ".*" --write "^orders"', has_vhost=True, of="user",
     )  # fmt: skip
     set_.add_argument("--configure", metavar="PATTERN", help="may declare and delete these (none)")
     set_.add_argument("--write", metavar="PATTERN", help="may publish to these, and bind them (none)")
@@ -37,8 +30,8 @@ def add_permissions(commands: Commands) -> None:
         "--read", metavar="PATTERN", help="may consume and purge these, and bind to them (none)"
     )
     add_command(
-        group, "clear", _CLEAR_COMMAND, "revoke a user's access to a virtual host", "warren permissions clear anna",
-        has_vhost=True, of="user",
+        group, "clear", _CLEAR_COMMAND, "revoke a user's access to a virtual host",
+        "anna", has_vhost=True, of="user",
     )  # fmt: skip
     _add_topic_commands(commands)
 
@@ -46,15 +39,15 @@ def add_permissions(commands: Commands) -> None:
 def _add_topic_commands(commands: Commands) -> None:
     group = add_group(
         commands, "topic-permissions", _TOPIC_COLUMNS, "list permissions for routing keys, or change them",
-        "warren topic-permissions", has_vhost=True,
+        has_vhost=True,
     )  # fmt: skip
     set_ = add_command(
         group, "set", _set_topic, "set which routing keys a user may use at a topic exchange",
-        'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True, of="user",
+        'anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True, of="user",
     )  # fmt: skip
     add_command(
         group, "clear", _CLEAR_TOPICS_COMMAND, "let a user use all routing keys again",
-        "warren topic-permissions clear anna", has_vhost=True, of="user",
+        "anna", has_vhost=True, of="user",
     )  # fmt: skip
     add_name_argument(set_, "exchange")
     set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")

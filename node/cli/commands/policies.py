@@ -19,12 +19,10 @@ APPLY_TO = ("all", "queues", "exchanges", "classic_queues", "quorum_queues", "st
 
 
 def add_policies(commands: Commands) -> None:
-    group = add_group(
-        commands, "policies", _list, "list policies, or change them", "warren policies", has_vhost=True
-    )
+    group = add_group(commands, "policies", _list, "list policies, or change them", has_vhost=True)
     set_ = add_command(
         group, "set", _set, "create or update a policy",
-        'warren policies set short-lived "^temporary" message-ttl=60000 --apply-to queues', has_vhost=True,
+        'short-lived "^temporary" message-ttl=60000 --apply-to queues', has_vhost=True,
     )  # fmt: skip
     set_.add_argument("policy", help="name of the policy")
     set_.add_argument("pattern", help="regular expression for the names of queues or exchanges")
@@ -33,9 +31,7 @@ def add_policies(commands: Commands) -> None:
     set_.add_argument(
         "--priority", type=int, default=0, help="of several that match, the highest applies (0)"
     )
-    delete = add_command(
-        group, "delete", _delete, "delete a policy", "warren policies delete short-lived", has_vhost=True
-    )
+    delete = add_command(group, "delete", _delete, "delete a policy", "short-lived", has_vhost=True)
     delete.add_argument("policy", help="name of the policy")
     for parser in (set_, delete):
         add_dry_run(parser)

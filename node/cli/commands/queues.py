@@ -62,12 +62,11 @@ MOVE_CONTINUES_NOTE = "the move goes on: `warren nodes` shows it, and --cancel e
 
 def add_queues(commands: Commands) -> None:
     group = add_group(
-        commands, "queues", _COLUMNS, "list queues, or change them", "warren queues --vhost /", has_vhost=True
+        commands, "queues", _COLUMNS, "list queues, or change them", "--vhost /", has_vhost=True
     )
     declare = add_command(
-        group, "declare", _declare, "declare a queue", "warren queues declare orders --argument x-max-length=1000",
-        has_vhost=True,
-    )  # fmt: skip
+        group, "declare", _declare, "declare a queue", "orders --argument x-max-length=1000", has_vhost=True
+    )
     declare.add_argument("queue", help="name of the queue")
     declare.add_argument(
         "--transient",
@@ -78,47 +77,32 @@ def add_queues(commands: Commands) -> None:
     add_name_value_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
     change_ = add_command(
         group, "change", _change, "change arguments of a running queue",
-        "warren queues change orders x-max-length=1000 --dry-run", has_vhost=True, of="queue",
+        "orders x-max-length=1000 --dry-run", of="queue",
     )  # fmt: skip
     add_name_value_pairs(change_, "arguments", "such as x-max-length=1000; null restores the declared value")
     add_dry_run(change_)
-    show_ = add_command(
-        group,
-        "show",
-        _show,
-        "show all fields of a queue",
-        "warren queues show orders",
-        has_vhost=True,
-        of="queue",
-    )
+    show_ = add_command(group, "show", _show, "show all fields of a queue", "orders", of="queue")
     add_json(show_)
     _add_keys_command(group)
     delete = add_command(
-        group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
-        has_vhost=True, of="queue",
-    )  # fmt: skip
+        group, "delete", _delete, "delete a queue with its messages", "orders --if-empty", of="queue"
+    )
     delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "pause delivery from a queue; its consumers stay connected"
-    add_command(
-        group, "pause", _PAUSE_COMMAND, pause, "warren queues pause orders", has_vhost=True, of="queue"
-    )
+    add_command(group, "pause", _PAUSE_COMMAND, pause, "orders", of="queue")
     for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
-        add_command(
-            group, word, _RESUME_COMMAND, text, f"warren queues {word} orders", has_vhost=True, of="queue"
-        )
+        add_command(group, word, _RESUME_COMMAND, text, "orders", of="queue")
     add_move(group)
     add_forget_ids(group)
-    for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
+    for parent in (group, commands):
         text = "remove all ready messages of a queue"
-        add_command(parent, "purge", _PURGE_COMMAND, text, example, has_vhost=True, of="queue")
+        add_command(parent, "purge", _PURGE_COMMAND, text, "orders", of="queue")
 
 
 def _add_keys_command(group: Commands) -> None:
     text = "list the largest keys of a fair queue, or the longest busy ones of an ordered queue"
-    keys = add_command(
-        group, "keys", _list_ordering_keys, text, "warren queues keys orders", has_vhost=True, of="queue"
-    )
+    keys = add_command(group, "keys", _list_ordering_keys, text, "orders", of="queue")
     keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
     keys.add_argument("--key", help="only this key")
     keys.add_argument(
@@ -184,7 +168,7 @@ def add_move(queues: Commands) -> None:
     """`warren queues move`: move a queue to another shard, and wait for it."""
     parser = add_command(
         queues, "move", _move, "move a queue or a stream to another shard, with its messages",
-        "warren queues move orders --with invoices", has_vhost=True, of="queue",
+        "orders --with invoices", of="queue",
     )  # fmt: skip
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--to-shard", type=count, metavar="N", help="to this shard (default: one with room)")

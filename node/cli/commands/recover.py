@@ -24,11 +24,7 @@ _QUEUE_COLUMNS = {"VHOST": "vhost", "QUEUE": "name", "SHARD": "shard"}
 
 def add_recover(commands: Commands) -> None:
     parser = add_command(
-        commands,
-        "recover",
-        _recover,
-        "go on without a majority that is lost for good",
-        "warren recover --lost n2,n3",
+        commands, "recover", _recover, "go on without a majority that is lost for good", "--lost n2,n3"
     )
     parser.add_argument(
         "--lost",

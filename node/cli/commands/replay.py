@@ -14,7 +14,7 @@ from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 def add_replay(commands: Commands) -> None:
     parser = add_command(
         commands, "replay", _run, "deliver acknowledged messages again, or show or drop what a queue has retained",
-        "warren replay orders --since 2h --dry-run", has_vhost=True,
+        "orders --since 2h --dry-run", has_vhost=True,
     )  # fmt: skip
     add_name_completer(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
     action = parser.add_mutually_exclusive_group()

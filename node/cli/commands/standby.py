@@ -26,7 +26,7 @@ _STREAM_COLUMNS = {"VHOST": "vhost", "STREAM": "name", "NEXT_OFFSET": "next_offs
 
 def add_standby(commands: Commands) -> None:
     text = "show how closely a standby follows, and switch to it"
-    parser = add_command(commands, "standby", lambda *_: None, text, "warren standby status")
+    parser = add_command(commands, "standby", lambda *_: None, text, "status")
     _set_up_status_parser(parser)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
 
@@ -34,14 +34,14 @@ def add_standby(commands: Commands) -> None:
         "show the role of a cluster and the age of the copy; exit with "
         f"{EXIT_NEEDS_ATTENTION} unless a standby is close"
     )
-    status = add_command(group, "status", lambda *_: None, text, "warren standby status --json")
+    status = add_command(group, "status", lambda *_: None, text, "--json")
     _set_up_status_parser(status)
     status.add_argument("--wait", action="store_true", help="wait until a standby has a copy that is young")
 
-    add_command(group, "role", _print_role, "print primary, standby or retired", "warren standby role")
+    add_command(group, "role", _print_role, "print primary, standby or retired")
 
     text = "retire the primary, and let this standby serve in its place"
-    promote = add_command(group, "promote", _promote, text, "warren standby promote --wait-for-replicas")
+    promote = add_command(group, "promote", _promote, text, "--wait-for-replicas")
     promote.add_argument(
         "--force",
         action="store_true",
@@ -53,12 +53,12 @@ def add_standby(commands: Commands) -> None:
     add_json(promote)
 
     text = "let a retired cluster serve again, after a switch was abandoned"
-    unretire = add_command(group, "unretire", _unretire, text, "warren standby unretire")
+    unretire = add_command(group, "unretire", _unretire, text)
     unretire.add_argument("--yes", "-y", action="store_true", help="do not ask")
 
     run = make_change_command("DELETE", "standby/standbys/{name}", "forgot the standby {name}")
     text = "make a primary forget a standby that is gone, which ends its alarm"
-    forget = add_command(group, "forget", run, text, "warren standby forget west")
+    forget = add_command(group, "forget", run, text, "west")
     add_name_completer(forget.add_argument("name", help="as `warren standby status` shows it"), "standbys")
 
 

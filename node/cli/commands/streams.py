@@ -45,16 +45,14 @@ _DELETE_OFFSET_COMMAND = make_change_command(
 
 
 def add_streams(commands: Commands) -> None:
-    group = add_group(
-        commands, "streams", _list, "list streams, or change them", "warren streams", has_vhost=True
-    )
+    group = add_group(commands, "streams", _list, "list streams, or change them", has_vhost=True)
     declare = _add_stream_command(group, "declare", _declare, "declare a stream", "--max-age 7D")
     declare.add_argument("--max-age", metavar="AGE", help="how long it keeps a message, such as 12h or 7D")
     declare.add_argument("--max-bytes", type=count, metavar="BYTES", help="how much it keeps")
 
     text = "list the named readers of a stream, with their lag"
     add_name_argument(
-        add_list_command(group, "readers", _readers, text, "warren streams readers events", has_vhost=True),
+        add_list_command(group, "readers", _readers, text, "events", has_vhost=True),
         "stream",
     )
 
@@ -85,9 +83,7 @@ def add_streams(commands: Commands) -> None:
 def _add_stream_command(
     group: Commands, word: str, run: CommandHandler, text: str, example: str
 ) -> argparse.ArgumentParser:
-    return add_command(
-        group, word, run, text, f"warren streams {word} events {example}", has_vhost=True, of="stream"
-    )
+    return add_command(group, word, run, text, f"events {example}", of="stream")
 
 
 def _parse_position(text: str) -> int | str:

@@ -33,7 +33,7 @@ _COLUMNS = {
 
 
 def add_top(commands: Commands) -> None:
-    add_command(commands, "top", _top, "watch messages and rates, busiest queues first", "warren top")
+    add_command(commands, "top", _top, "watch messages and rates, busiest queues first")
 
 
 def _top(api: ApiClient, _options: argparse.Namespace) -> None:

@@ -32,11 +32,7 @@ _RULE_COLUMNS = {
 
 def add_trace(commands: Commands) -> None:
     trace = add_command(
-        commands,
-        "trace",
-        _trace,
-        "say where a message waits, or when and why it left",
-        "warren trace order-17",
+        commands, "trace", _trace, "say where a message waits, or when and why it left", "order-17"
     )
     what = trace.add_mutually_exclusive_group()
     what.add_argument(

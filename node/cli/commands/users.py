@@ -16,18 +16,12 @@ _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
 
 
 def add_users(commands: Commands) -> None:
-    group = add_group(commands, "users", _COLUMNS, "list users, or change them", "warren users")
-    add = add_command(
-        group,
-        "add",
-        _add,
-        "create a user; prompts for the password",
-        "warren users add anna --tag monitoring",
-    )
+    group = add_group(commands, "users", _COLUMNS, "list users, or change them")
+    add = add_command(group, "add", _add, "create a user; prompts for the password", "anna --tag monitoring")
     add.add_argument("user", help="name of the user")
     change = add_command(
         group, "change", _change, "give a user a new password; or with --tag, other tags",
-        "warren users change anna --tag monitoring --tag policymaker", of="user",
+        "anna --tag monitoring --tag policymaker", of="user",
     )  # fmt: skip
     tags = f"{', '.join(TAGS)}; may be repeated"
     add.add_argument("--tag", action="append", default=[], help=tags)
@@ -36,7 +30,7 @@ def add_users(commands: Commands) -> None:
         parser.add_argument(
             "--password", help="the password; others on this machine can see it while the command runs"
         )
-    delete = add_command(group, "delete", _delete, "delete a user", "warren users delete anna", of="user")
+    delete = add_command(group, "delete", _delete, "delete a user", "anna", of="user")
     for parser in (change, delete):
         parser.add_argument(
             "--force", action="store_true", help="also a protected user; only on the node's machine"

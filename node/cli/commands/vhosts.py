@@ -26,8 +26,8 @@ _UNPROTECT_COMMAND = make_change_command(
 
 
 def add_vhosts(commands: Commands) -> None:
-    group = add_group(commands, "vhosts", _COLUMNS, "list virtual hosts, or change them", "warren vhosts")
-    add = add_command(group, "add", _add, "create a virtual host", "warren vhosts add shop")
+    group = add_group(commands, "vhosts", _COLUMNS, "list virtual hosts, or change them")
+    add = add_command(group, "add", _add, "create a virtual host", "shop")
     add.add_argument("vhost", help="name of the virtual host")
     add.add_argument("--description", default="", metavar="TEXT", help="what it is for")
     for word, run, text in (
@@ -35,7 +35,7 @@ def add_vhosts(commands: Commands) -> None:
         ("protect", _PROTECT_COMMAND, "protect a virtual host from deletion"),
         ("unprotect", _UNPROTECT_COMMAND, "let a virtual host be deleted again"),
     ):
-        add_command(group, word, run, text, f"warren vhosts {word} shop", of="vhost")
+        add_command(group, word, run, text, "shop", of="vhost")
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:

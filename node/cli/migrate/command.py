@@ -25,8 +25,7 @@ QUIET_PERIOD_S: Final = 30
 
 def add_migrate(commands: Commands) -> None:
     text = "move the definitions and messages of a running RabbitMQ here"
-    example = "warren migrate --from http://admin@rabbit:15672 --dry-run"
-    parser = add_command(commands, "migrate", _migrate, text, example)
+    parser = add_command(commands, "migrate", _migrate, text, "--from http://admin@rabbit:15672 --dry-run")
     add = parser.add_argument
     add(
         "--from",
