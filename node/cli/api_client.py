@@ -13,6 +13,7 @@ from urllib.parse import quote, urlencode
 from node.cli.http_client import (
     Conflict,
     NotFound,
+    Request,
     RequestError,
     Response,
     Target,
@@ -173,11 +174,8 @@ class ApiClient:
     @contextlib.contextmanager
     def stream(self, collection: str, *, body: object) -> Iterator[HTTPResponse]:
         """POST, for a response that is too long for memory."""
-        data, headers = json.dumps(body).encode(), {"Content-Type": "application/json"}
-        path = f"/api/{collection}"
-        with open_request(
-            self.target, "POST", path, timeout_s=self.timeout_s, body=data, headers=headers
-        ) as opened:
+        request = Request.with_json("POST", f"/api/{collection}", body)
+        with open_request(self.target, request, timeout_s=self.timeout_s) as opened:
             if opened.status >= 300:
                 self._raise_error(Response(opened.status, opened.read()), "POST", (collection,))
             yield opened
@@ -195,14 +193,8 @@ class ApiClient:
         headers: Mapping[str, str] | None = None,
     ) -> Response:
         send = send_and_wait if self.is_patient else send_request
-        response = send(
-            self.target,
-            method,
-            encode_path(path, query),
-            timeout_s=self.timeout_s,
-            body=None if body is None else json.dumps(body).encode(),
-            headers={"Content-Type": "application/json", **(headers or {})},
-        )
+        request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
+        response = send(self.target, request, timeout_s=self.timeout_s)
         if self._former_password is not None and _is_failed_login(response):
             # An earlier release may have bootstrapped the cluster, and stored the password with its byte order mark.
             self.target, self._former_password = self.target._replace(password=self._former_password), None

@@ -5,6 +5,7 @@ urllib3 would resolve the segments `.` and `..` of a path, and a queue may have 
 
 import contextlib
 import http.client
+import json
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -66,6 +67,19 @@ class Target(NamedTuple):
         return cls(where, user, urllib.parse.unquote(parts.password or ""))
 
 
+class Request(NamedTuple):
+    method: str
+    path: str
+    body: bytes | None = None
+    headers: Mapping[str, str] = {}
+
+    @classmethod
+    def with_json(cls, method: str, path: str, value: object, **headers: str) -> "Request":
+        """It has no body if `value` is None."""
+        body = None if value is None else json.dumps(value).encode()
+        return cls(method, path, body, {"Content-Type": "application/json", **headers})
+
+
 class Response(NamedTuple):
     """`warnings`: what the request has dropped or switched off."""
 
@@ -74,50 +88,34 @@ class Response(NamedTuple):
     warnings: Sequence[str] = ()
 
 
-def send_request(
-    target: Target,
-    method: str,
-    path: str,
-    *,
-    timeout_s: float,
-    body: bytes | None = None,
-    headers: Mapping[str, str] | None = None,
-) -> Response:
+def send_request(target: Target, request: Request, *, timeout_s: float) -> Response:
     """Send a request and read the response, whatever its status.
 
     Raises:
         Unavailable: no response, or none in HTTP.
         RequestError: a redirect that it does not follow.
     """
-    with open_request(target, method, path, timeout_s=timeout_s, body=body, headers=headers) as response:
+    with open_request(target, request, timeout_s=timeout_s) as response:
         return Response(response.status, response.read(), response.headers.get_all("Warren-Warning", ()))
 
 
 @contextlib.contextmanager
-def open_request(
-    target: Target,
-    method: str,
-    path: str,
-    *,
-    timeout_s: float,
-    body: bytes | None = None,
-    headers: Mapping[str, str] | None = None,
-) -> Iterator[http.client.HTTPResponse]:
+def open_request(target: Target, request: Request, *, timeout_s: float) -> Iterator[http.client.HTTPResponse]:
     """As `send_request`, but the caller reads the body."""
-    request = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
-        f"{target.where}{path}", data=body, headers=dict(headers or {}), method=method
+    prepared = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
+        f"{target.where}{request.path}", request.body, dict(request.headers), method=request.method
     )
-    request.add_header("Prefer", "handling=lenient")  # the commands show which shards are out of reach
+    prepared.add_header("Prefer", "handling=lenient")  # the commands show which shards are out of reach
     if target.user is not None:
         login = f"{target.user}:{target.password}".encode()
-        request.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
+        prepared.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
     opener = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), _SafeRedirectHandler, _VerifyingHttpsHandler
     )
     try:
         try:
-            response = opener.open(request, timeout=timeout_s)
+            response = opener.open(prepared, timeout=timeout_s)
         except urllib.error.HTTPError as error:
             response = error
         with response:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import cast
 
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
-from node.cli.http_client import RequestError, Target, Unavailable, send_request
+from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.output import Item, printable, table
 from node.cli.standby_report import role_line
@@ -43,12 +43,13 @@ def run_status(url: str | None, *, as_json: bool) -> int:
 def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url", is_patient: bool = False) -> Json:
     """Get JSON from a node. See `Target.parse` for `url` and `option`. Raises ConfigError, RequestError."""
     target = Target.parse(url, option)
-    response = (send_and_wait if is_patient else send_request)(target, "GET", path, timeout_s=timeout_s)
+    send = send_and_wait if is_patient else send_request
+    response = send(target, Request("GET", path), timeout_s=timeout_s)
     if response.status >= 300:
         problem = f"{target.where}{path}: {response.status} {_excerpt(response.body)}"
         if response.status == 401:
             # A node that still waits for its cluster has no users, and refuses the right password too.
-            probe = send_request(target, "GET", "/health/ready?standbyok=true", timeout_s=timeout_s)
+            probe = send_request(target, Request("GET", "/health/ready?standbyok=true"), timeout_s=timeout_s)
             if probe.status == 503:
                 problem += f"; the node is not ready, and may not know the users yet: {_excerpt(probe.body)}"
         raise RequestError(problem)

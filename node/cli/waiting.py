@@ -3,10 +3,9 @@
 import sys
 import threading
 import time
-from collections.abc import Mapping
 from concurrent.futures import Future, wait
 
-from node.cli.http_client import RequestError, Response, Target, Unavailable, send_request
+from node.cli.http_client import Request, RequestError, Response, Target, Unavailable, send_request
 from node.cli.progress_line import ProgressLine
 
 WAIT_S_MAX = 3600.0
@@ -15,23 +14,13 @@ TERMINAL_INTERVAL_S = 2.0
 LOG_INTERVAL_S = 30.0
 
 
-def send_and_wait(
-    target: Target,
-    method: str,
-    path: str,
-    *,
-    timeout_s: float,
-    body: bytes | None = None,
-    headers: Mapping[str, str] | None = None,
-) -> Response:
+def send_and_wait(target: Target, request: Request, *, timeout_s: float) -> Response:
     """As `send_request`, but `timeout_s` counts from the last answer of the node's liveness probe."""
     answer: Future[Response] = Future()
 
     def send() -> None:
         try:
-            answer.set_result(
-                send_request(target, method, path, timeout_s=WAIT_S_MAX, body=body, headers=headers)
-            )
+            answer.set_result(send_request(target, request, timeout_s=WAIT_S_MAX))
         except Exception as error:  # noqa: BLE001 - the root of a thread
             answer.set_exception(error)
 
@@ -52,7 +41,7 @@ def send_and_wait(
                     not _is_alive(target, timeout_s / 2)
                     and not wait([answer], alive_s + timeout_s - time.monotonic()).done
                 ):
-                    doubt = "" if method == "GET" else "; check whether the change was made"
+                    doubt = "" if request.method == "GET" else "; check whether the change was made"
                     raise Unavailable(f"no node answers at {target.where}: timed out{doubt}")
                 alive_s = time.monotonic()
             wait([answer], step_s)
@@ -61,8 +50,9 @@ def send_and_wait(
 
 def _is_alive(target: Target, timeout_s: float) -> bool:
     try:
-        return (
-            send_request(target._replace(user=None), "GET", "/health/live", timeout_s=timeout_s).status == 200
+        response = send_request(
+            target._replace(user=None), Request("GET", "/health/live"), timeout_s=timeout_s
         )
+        return response.status == 200
     except RequestError:
         return False

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from node.cli.http_client import RequestError, Target, send_request
+from node.cli.http_client import Request, RequestError, Target, send_request
 
 
 class Server(HTTPServer):
@@ -20,7 +20,7 @@ class Server(HTTPServer):
         self.requests: list[tuple[str, bool]] = []  # each path, and whether a password came with it
 
     def send(self, method: str, path: str) -> int:
-        return send_request(Target(self.url, "anna", "hunter2"), method, path, timeout_s=60).status
+        return send_request(Target(self.url, "anna", "hunter2"), Request(method, path), timeout_s=60).status
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 import node
 from node.auth.oauth import key_sources
 from node.auth.remote import backend
-from node.cli.http_client import Target, send_request
+from node.cli.http_client import Request, Target, send_request
 from node.links.uri import parse_uri
 from node.net.outbound.tls_options import client_tls
 from node.system.tls_client import verifying_context, without_system_cas
@@ -118,7 +118,7 @@ def test_command_line_takes_a_plain_ca(tmp_path: Path, monkeypatch: pytest.Monke
         serving = threading.Thread(target=server.handle_request, daemon=True)
         serving.start()
         target = Target.parse(f"https://127.0.0.1:{server.server_port}", "--url")
-        assert send_request(target, "GET", "/", timeout_s=30).status == HTTPStatus.NOT_IMPLEMENTED
+        assert send_request(target, Request("GET", "/"), timeout_s=30).status == HTTPStatus.NOT_IMPLEMENTED
         serving.join()
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from node.cli.dev.optional_ports import OPTIONAL_SETTINGS
-from node.cli.http_client import RequestError, Target, send_request
+from node.cli.http_client import Request, RequestError, Target, send_request
 from node.cli.status import fetch
 from node.config.settings import Config, load
 from node.runtime.processes.child import die_with_parent
@@ -99,7 +99,7 @@ class Child:
         """Of the snapshots that the process has received; 0 if it does not say."""
         try:
             response = send_request(
-                Target.parse(f"http://{self.config.http}", "http"), "GET", "/metrics", timeout_s=1.0
+                Target.parse(f"http://{self.config.http}", "http"), Request("GET", "/metrics"), timeout_s=1.0
             )
         except RequestError:
             return 0

@@ -9,7 +9,7 @@ from pathlib import Path
 from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.dev.directory import HOST
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
-from node.cli.http_client import Target, send_request
+from node.cli.http_client import Request, Target, send_request
 from node.cli.output import Item, format_count, printable
 from node.cli.standby_report import advice_for_retired, role_line
 from node.config.primary_urls import without_credentials
@@ -109,10 +109,8 @@ def _amqp_lines(children: list[Child]) -> list[str]:
 def _management_ui_line(config: Config) -> str:
     """The address of the management page, or how to get the page if the node has none."""
     url = f"http://{config.http}"
-    if (
-        send_request(Target.parse(url, "http"), "GET", "/", timeout_s=READY_S_MAX).status
-        == HTTPStatus.NOT_FOUND
-    ):
+    response = send_request(Target.parse(url, "http"), Request("GET", "/"), timeout_s=READY_S_MAX)
+    if response.status == HTTPStatus.NOT_FOUND:
         return "page     not built: install npm, then install Warren again (in a clone: make page)"
     return f"page     {url}  user guest, password guest"
 

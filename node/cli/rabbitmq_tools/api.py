@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path
-from node.cli.http_client import Target, send_request
+from node.cli.http_client import Request, Target, send_request
 from node.cli.output import print_warnings, printable
 from node.cli.split_definitions import split_definitions
 from node.management.definitions.files import parse_definitions
@@ -66,9 +66,7 @@ class Api(NamedTuple):
     def call(self, method: str, *path: str, body: object = None, **query: str) -> Any:
         """Returns the parsed answer. Raises Refused, or Unavailable."""
         where = encode_path(path, query, safe=",")
-        data = None if body is None else json.dumps(body).encode()
-        headers = {"Content-Type": "application/json"}
-        response = send_request(self.target, method, where, timeout_s=TIMEOUT_S, body=data, headers=headers)
+        response = send_request(self.target, Request.with_json(method, where, body), timeout_s=TIMEOUT_S)
         try:
             answer = json.loads(response.body or b"null")
         except ValueError:

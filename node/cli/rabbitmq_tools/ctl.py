@@ -10,7 +10,7 @@ import time
 from collections.abc import Set
 from pathlib import Path
 
-from node.cli.http_client import Target, Unavailable, send_request
+from node.cli.http_client import Request, Target, Unavailable, send_request
 from node.cli.output import print_line, without_passwords
 from node.cli.rabbitmq_tools.api import (
     EXIT_BAD_DATA,
@@ -145,7 +145,7 @@ def _await_node(timeout: str) -> Target:
     deadline_s = time.monotonic() + (int(timeout) if timeout.isdecimal() else WAIT_S_MAX)
     while _running_pid() is not None and time.monotonic() < deadline_s:
         with contextlib.suppress(Unavailable):
-            if send_request(local_target(), "GET", "/health/ready", timeout_s=2).status == 200:
+            if send_request(local_target(), Request("GET", "/health/ready"), timeout_s=2).status == 200:
                 break
         time.sleep(POLL_S)
     return local_target()
