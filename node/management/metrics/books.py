@@ -90,12 +90,10 @@ def dead_lettered(view: NodeView) -> Iterator[Metric]:
 async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
     """These counters are replicated: the next leader goes on with them."""
     rows = await queues.rows(view, selection, QueueMachine.books)
-    async for part in series("warren_", _QUEUE_COLUMNS, rows):
-        yield part
+    yield series("warren_", _QUEUE_COLUMNS, rows)
     for name, text, accounts in _PER_REASON_METRICS:
         found = await _rows_by_reason(rows, accounts)
-        async for part in series("warren_", [Column[int](name, text, int, "counter")], found):
-            yield part
+        yield series("warren_", [Column[int](name, text, int, "counter")], found)
 
 
 async def _rows_by_reason(

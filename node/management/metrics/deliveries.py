@@ -87,29 +87,23 @@ async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts
     """The series of each queue in `selection` that has had a delivery at this node, without buckets."""
     held, rows = await _unacked_by_queue(view), await _latency_rows(view, selection)
     gauges = await map_cooperatively(lambda row: (row.labels, held.get(row.uid) or _UnackedStats()), rows)
-    async for part in series("warren_queue_", _GAUGES, gauges):
-        yield part
+    yield series("warren_queue_", _GAUGES, gauges)
     for name, text, at in _HISTOGRAMS:
-        async for part in _latency_series(f"warren_queue_{name}", text, at, rows, has_buckets=False):
-            yield part
+        yield _latency_series(f"warren_queue_{name}", text, at, rows, has_buckets=False)
 
 
 async def stuck_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
     """Lets the alert name a queue. Other queues have no series, so that a scrape hardly grows."""
     stuck = [(uid, held) for uid, held in (await _unacked_by_queue(view)).items() if held.stuck]
     rows = await map_cooperatively(lambda each: (queues.labels_of(view, each[0], selection), each[1]), stuck)
-    async for part in series(
-        "warren_queue_", [_STUCK_COLUMN], [(labels, held) for labels, held in rows if labels]
-    ):
-        yield part
+    yield series("warren_queue_", [_STUCK_COLUMN], [(labels, held) for labels, held in rows if labels])
 
 
 async def histograms(view: NodeView, selection: queues.Selection) -> Parts:
     """The times of the same queues with their buckets, which take most of a scrape and so are asked for by name."""
     rows = await _latency_rows(view, selection)
     for name, text, at in _HISTOGRAMS:
-        async for part in _latency_series(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True):
-            yield part
+        yield _latency_series(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True)
 
 
 def capacities(view: NodeView, samples: Samples, prefix: str, selection: queues.Selection) -> Parts:

@@ -20,7 +20,7 @@ from node.management.api.request import ManagedNode
 from node.management.interfaces import StatusSource
 from node.management.metrics import books, deliveries, fairness, links, queues, rabbitmq, streams
 from node.management.metrics.core import status_metrics
-from node.management.metrics.exposition import Parts, render
+from node.management.metrics.exposition import Parts, flatten, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX
 from node.management.stats.totals import sum_groups
@@ -109,31 +109,31 @@ class ScrapeHandlers:
         )
         if managed is None or len(managed.view.health.own_processes()) < 2:
             return await _stream_response(request, self._scrape_process(wanted))
-        own = b"".join([part async for part in self._scrape_process(wanted)]).decode()
+        own = b"".join([part async for part in flatten(self._scrape_process(wanted))]).decode()
         others = await managed.queries.ask_siblings(wanted)
         scrapes = {managed.stats.local.name: own} | {name: "".join(parts) for name, parts in others.items()}
         return await _stream_response(request, merge(scrapes))
 
     async def answer(self, wanted: Scrape) -> AsyncIterator[list[str]]:
-        async for text in self._scrape_process(wanted):
+        async for text in flatten(self._scrape_process(wanted)):
             yield [text.decode()]
 
     async def _scrape_process(self, wanted: Scrape) -> Parts:
         vhosts = None if wanted.vhosts is None else frozenset(wanted.vhosts)
         selection = queues.Selection(vhosts, await _compile_pattern(wanted.queue_pattern))
-        if wanted.endpoint == "detailed":
-            sections = self._family_sections(wanted.families, selection)
+        if wanted.endpoint not in ("detailed", "queues", "keys"):
+            yield self._node_sections(wanted.endpoint, selection)
+        elif (managed := self._managed_node) is None:
+            return
+        elif wanted.endpoint == "detailed":
+            yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
+            yield _family_sections(managed, wanted.families, selection)
         elif wanted.endpoint == "queues":
-            sections = self._queue_link_sections(selection)
-        elif wanted.endpoint == "keys":
-            sections = self._key_sections(wanted.uids or ())
+            yield _queue_link_sections(managed, selection)
         else:
-            sections = self._node_sections(wanted.endpoint, selection)
-        async for section in sections:
-            async for part in section:
-                yield part
+            yield fairness.per_key_series(managed.view, wanted.uids or ())
 
-    async def _node_sections(self, endpoint: str, selection: queues.Selection) -> AsyncIterator[Parts]:
+    async def _node_sections(self, endpoint: str, selection: queues.Selection) -> Parts:
         status, managed = self._source.status(), self._managed_node
         yield render("warren_", status_metrics(status))
         yield render("warren_", self._source.metrics())
@@ -162,48 +162,41 @@ class ScrapeHandlers:
             yield deliveries.capacities(view, managed.stats.local.samples, PREFIX, selection)
             yield deliveries.stuck_queue_series(view, selection)
 
-    async def _family_sections(
-        self, families: Iterable[str], selection: queues.Selection
-    ) -> AsyncIterator[Parts]:
-        if self._managed_node is not None:
-            # Families may overlap, and a metric must appear only once.
-            columns = dict.fromkeys(
-                [each for family in families for each in queues.DETAILED_FAMILIES.get(family, ())]
-            )
-            yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
-            view, prefix = self._managed_node.view, f"{PREFIX}detailed_"
-            yield queues.lines(view, prefix, columns, selection)
-            if "queue_delivery_metrics" in families:
-                yield queues.traffic(view, prefix, queues.DELIVERY_COLUMNS, selection)
-            if "queue_exchange_metrics" in families:
-                yield queues.traffic(view, prefix, [queues.PUBLISHED_DETAILED], selection)
-            if "stream_consumer_metrics" in families:
-                yield queues.reader_lags(view, prefix, selection)
-            if "queue_metrics" in families:
-                yield queues.size_and_age_series(view, prefix, selection)
-                yield deliveries.capacities(view, self._managed_node.stats.local.samples, prefix, selection)
-            if deliveries.LATENCY_FAMILY in families:
-                yield deliveries.histograms(view, selection)
 
-    async def _key_sections(self, uids: Sequence[int]) -> AsyncIterator[Parts]:
-        if self._managed_node is not None:
-            yield fairness.per_key_series(self._managed_node.view, uids)
+async def _family_sections(
+    managed: ManagedNode, families: Iterable[str], selection: queues.Selection
+) -> Parts:
+    # Families may overlap, and a metric must appear only once.
+    columns = dict.fromkeys(
+        [each for family in families for each in queues.DETAILED_FAMILIES.get(family, ())]
+    )
+    view, prefix = managed.view, f"{PREFIX}detailed_"
+    yield queues.lines(view, prefix, columns, selection)
+    if "queue_delivery_metrics" in families:
+        yield queues.traffic(view, prefix, queues.DELIVERY_COLUMNS, selection)
+    if "queue_exchange_metrics" in families:
+        yield queues.traffic(view, prefix, [queues.PUBLISHED_DETAILED], selection)
+    if "stream_consumer_metrics" in families:
+        yield queues.reader_lags(view, prefix, selection)
+    if "queue_metrics" in families:
+        yield queues.size_and_age_series(view, prefix, selection)
+        yield deliveries.capacities(view, managed.stats.local.samples, prefix, selection)
+    if deliveries.LATENCY_FAMILY in families:
+        yield deliveries.histograms(view, selection)
 
-    async def _queue_link_sections(self, selection: queues.Selection) -> AsyncIterator[Parts]:
-        if self._managed_node is None:
-            return
-        view, manager = self._managed_node.view, self._managed_node.links
-        yield queues.lines(view, "warren_", queues.WARREN_COLUMNS, selection)
-        yield books.per_queue_series(view, selection)
-        for section in await streams.per_stream_series(view, selection):
-            yield section
-        yield queues.lines(view, "warren_", queues.HISTORY_COLUMNS, selection, QueueMachine.history_summary)
-        yield queues.lines(view, "warren_", queues.DEDUP_COLUMNS, selection, QueueMachine.dedup_ids)
-        yield queues.lines(view, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
-        yield fairness.per_queue_series(view, selection)
-        yield deliveries.per_queue_series(view, selection)
-        for section in [] if manager is None else links.per_link_series(manager, selection.vhosts):
-            yield section
+
+async def _queue_link_sections(managed: ManagedNode, selection: queues.Selection) -> Parts:
+    view, manager = managed.view, managed.links
+    yield queues.lines(view, "warren_", queues.WARREN_COLUMNS, selection)
+    yield books.per_queue_series(view, selection)
+    yield streams.per_stream_series(view, selection)
+    yield queues.lines(view, "warren_", queues.HISTORY_COLUMNS, selection, QueueMachine.history_summary)
+    yield queues.lines(view, "warren_", queues.DEDUP_COLUMNS, selection, QueueMachine.dedup_ids)
+    yield queues.lines(view, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
+    yield fairness.per_queue_series(view, selection)
+    yield deliveries.per_queue_series(view, selection)
+    if manager is not None:
+        yield links.per_link_series(manager, selection.vhosts)
 
 
 async def _compile_pattern(pattern: str) -> Automaton | None:
@@ -224,7 +217,7 @@ async def _stream_response(request: web.Request, parts: Parts) -> web.StreamResp
     with suppress(ConnectionError):  # the scraper has given up
         await response.prepare(request)
         await yield_to_loop()
-        async for part in parts:
+        async for part in flatten(parts):
             await response.write(part)
         await response.write_eof()
     return response

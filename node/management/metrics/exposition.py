@@ -15,7 +15,8 @@ from node.management.interfaces import HistogramMetric, Metric
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 T = TypeVar("T")
-Parts = AsyncIterator[bytes]
+Parts = AsyncIterator["bytes | Parts"]
+"""Pieces of text, and whole sections, each of which `flatten` reads to its end before it asks for more."""
 
 BATCH_LINES: Final = 100
 _NON_UTF8_ESCAPES = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0x100)}
@@ -30,6 +31,15 @@ class Column(NamedTuple, Generic[T]):
     help: str
     read: Callable[[T], float | None]
     kind: str = "gauge"
+
+
+async def flatten(parts: Parts) -> AsyncIterator[bytes]:
+    async for part in parts:
+        if isinstance(part, bytes):
+            yield part
+        else:
+            async for text in flatten(part):
+                yield text
 
 
 async def series(prefix: str, columns: Iterable[Column[T]], rows: Sequence[tuple[str, T]]) -> Parts:

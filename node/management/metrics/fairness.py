@@ -50,11 +50,9 @@ async def totals(view: NodeView, led: GroupLevels) -> list[Metric]:
 
 
 async def per_queue_series(view: NodeView, selection: queues.Selection) -> Parts:
-    async for part in queues.lines(view, "warren_", _QUEUE_COLUMNS, selection, read_fairness):
-        yield part
+    yield queues.lines(view, "warren_", _QUEUE_COLUMNS, selection, read_fairness)
     held = await queues.rows(view, selection, partial(read_hold_reason, view))
-    async for part in _held_back_series("queue", "a fair or limited queue", held):
-        yield part
+    yield _held_back_series("queue", "a fair or limited queue", held)
 
 
 async def readable_uids(request: ApiRequest) -> list[int]:
@@ -87,15 +85,12 @@ async def per_key_series(view: NodeView, uids: Iterable[int]) -> Parts:
                     rows.setdefault(f"{labels},{label('key', each[0].name)}", each)
             yield b""
         await yield_if_due()
-    async for part in series("warren_", _KEY_COLUMNS, list(rows.items())):
-        yield part
+    yield series("warren_", _KEY_COLUMNS, list(rows.items()))
     held = ((labels, backlog.held_by) for labels, (_, backlog) in rows.items() if backlog.held_by)
-    async for part in _held_back_series("queue_key", "a key", held):
-        yield part
+    yield _held_back_series("queue_key", "a key", held)
 
 
 async def _held_back_series(name: str, what: str, held: Iterable[tuple[str, str]]) -> Parts:
     column = Column[int](f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int)
     rows = await map_cooperatively(lambda each: (f"{each[0]},{label('reason', each[1])}", 1), held)
-    async for part in series("warren_", [column], rows):
-        yield part
+    yield series("warren_", [column], rows)

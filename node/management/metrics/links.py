@@ -49,7 +49,7 @@ def totals(manager: LinkManager) -> list[Metric]:
     ]
 
 
-def per_link_series(manager: LinkManager, vhosts: Collection[str] | None) -> list[Parts]:
+async def per_link_series(manager: LinkManager, vhosts: Collection[str] | None) -> Parts:
     """The series of each link that this process owns in `vhosts` (None: all)."""
     rows = [
         (",".join([label(name, row[field]) for name, field in LINK_LABELS.items()]), row)
@@ -57,4 +57,5 @@ def per_link_series(manager: LinkManager, vhosts: Collection[str] | None) -> lis
         if vhosts is None or row["vhost"] in vhosts
     ]
     with_state = [(f"{labels},{label('state', row['state'])}", row) for labels, row in rows]
-    return [series("warren_link_", [_STATE_COLUMN], with_state), series("warren_link_", _COLUMNS, rows)]
+    yield series("warren_link_", [_STATE_COLUMN], with_state)
+    yield series("warren_link_", _COLUMNS, rows)

@@ -165,8 +165,7 @@ async def lines(
     read: Callable[[QueueMachine, int], Any] = _counts,
 ) -> Parts:
     """The series of `columns` for the `rows`."""
-    async for part in series(prefix, columns, await rows(view, selection, read)):
-        yield part
+    yield series(prefix, columns, await rows(view, selection, read))
 
 
 async def size_and_age_series(view: NodeView, prefix: str, selection: Selection) -> Parts:
@@ -179,10 +178,8 @@ async def size_and_age_series(view: NodeView, prefix: str, selection: Selection)
     head = Column[int](
         "queue_head_message_timestamp", "When the first ready message came into the queue.", int
     )
-    async for part in lines(view, prefix, BYTES_COLUMNS, selection, QueueMachine.message_bytes):
-        yield part
-    async for part in lines(view, prefix, [head], selection, read_head):
-        yield part
+    yield lines(view, prefix, BYTES_COLUMNS, selection, QueueMachine.message_bytes)
+    yield lines(view, prefix, [head], selection, read_head)
 
 
 def reader_lags(view: NodeView, prefix: str, selection: Selection) -> Parts:
@@ -206,8 +203,7 @@ async def traffic(
             found.append((labels, counters.queues[uid]))
 
     await map_cooperatively(note, list(counters.queues))
-    async for part in series(prefix, columns, found):
-        yield part
+    yield series(prefix, columns, found)
 
 
 async def rows(

@@ -78,7 +78,7 @@ async def totals(view: NodeView, led: GroupLevels) -> list[Metric]:
     ]
 
 
-async def per_stream_series(view: NodeView, selection: queues.Selection) -> list[Parts]:
+async def per_stream_series(view: NodeView, selection: queues.Selection) -> Parts:
     """The series of each stream that this node leads in `selection`, and of its readers."""
     streams: list[tuple[str, _Row]] = []
     readers: list[tuple[str, ReaderStats]] = []
@@ -89,10 +89,8 @@ async def per_stream_series(view: NodeView, selection: queues.Selection) -> list
             named = read_readers(machine, uid, stream.offsets.after(b"", READERS_MAX))
             readers += [(f"{labels},{label('reader', each.name)}", each) for each in named]
         await yield_if_due()
-    return [
-        series("warren_stream_", _STREAM_COLUMNS, streams),
-        series("warren_stream_reader_", _READER_COLUMNS, readers),
-    ]
+    yield series("warren_stream_", _STREAM_COLUMNS, streams)
+    yield series("warren_stream_reader_", _READER_COLUMNS, readers)
 
 
 def _stream_or_none(machine: QueueMachine, uid: int) -> tuple[QueueMachine, int] | None:

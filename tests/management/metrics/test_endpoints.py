@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from node.management.http.server import build_metrics_app
 from node.management.interfaces import AlarmStatus
-from node.management.metrics.exposition import BATCH_LINES
+from node.management.metrics.exposition import BATCH_LINES, flatten
 from node.management.metrics.processes import merge
 from node.management.metrics.queues import CONSUMERS, READY, lines
 from node.protocols.amqp091.wire import methods as m
@@ -181,7 +181,7 @@ def test_per_queue_metrics_yield_to_the_event_loop() -> None:
 
     async def count_turns() -> None:
         nonlocal turns
-        async for _ in lines(api.view, "x_", (READY, CONSUMERS)):
+        async for _ in flatten(lines(api.view, "x_", (READY, CONSUMERS))):
             turns += 1
 
     asyncio.run(count_turns())

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from node.management.metrics import links
+from node.management.metrics.exposition import flatten
 
 ROW = {
     "vhost": "/", "type": "shovel", "parameter": "p", "name": 'a "b"', "state": "running",
@@ -16,9 +17,7 @@ def test_link_of_a_visible_vhost_has_a_series_for_each_known_number() -> None:
     manager = cast("Any", SimpleNamespace(rows=lambda: [ROW, ROW | {"vhost": "hidden"}]))
 
     async def scrape() -> str:
-        return b"".join(
-            [part for each in links.per_link_series(manager, {"/"}) async for part in each]
-        ).decode()
+        return b"".join([part async for part in flatten(links.per_link_series(manager, {"/"}))]).decode()
 
     labels = r'vhost="/",type="shovel",parameter="p",link="a \"b\""'
     assert [line for line in asyncio.run(scrape()).splitlines() if not line.startswith("#")] == [

@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from node.broker.queues.machine import QueueMachine
+from node.management.metrics.exposition import flatten
 from node.management.metrics.queues import ORDERED_QUEUE_COLUMNS, lines
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
@@ -43,7 +44,9 @@ def test_stuck_key_is_shown_with_its_holder_and_keeps_its_time_through_a_retry(a
         return b"".join(
             [
                 part
-                async for part in lines(api.view, "warren_", ORDERED_QUEUE_COLUMNS, read=QueueMachine.order)
+                async for part in flatten(
+                    lines(api.view, "warren_", ORDERED_QUEUE_COLUMNS, read=QueueMachine.order)
+                )
             ]
         )
 

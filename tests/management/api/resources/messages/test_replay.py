@@ -7,6 +7,7 @@ import pytest
 
 from node.broker.queues.machine import QueueMachine
 from node.management.metrics import queues as metrics
+from node.management.metrics.exposition import flatten
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.api.without_replica import Cluster
@@ -91,7 +92,9 @@ def test_replay_says_why_a_queue_has_none(api: ApiDriver, declared: dict, reason
 
 def test_metrics_name_only_queues_that_retain(api: ApiDriver) -> None:
     async def scrape() -> list[str]:
-        parts = metrics.lines(api.view, "warren_", metrics.HISTORY_COLUMNS, read=QueueMachine.history_summary)
+        parts = flatten(
+            metrics.lines(api.view, "warren_", metrics.HISTORY_COLUMNS, read=QueueMachine.history_summary)
+        )
         return b"".join([part async for part in parts]).decode().splitlines()
 
     api.alone.declare("other")
