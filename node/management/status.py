@@ -31,7 +31,8 @@ from node.management.interfaces import (
 )
 from node.management.members import Members
 from node.management.memory_holders import MemoryHolders, MemoryUse
-from node.management.metrics.core import SpanCounts, node_metrics
+from node.management.metrics.core import SpanCounts
+from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.queries import read_row
 from node.management.queue_order import first_queues
 from node.management.scrubs import Scrub, ScrubStatus, fold_scrubs
@@ -227,11 +228,20 @@ class CoreStatus:
 
     def metrics(self) -> list[Metric | HistogramMetric]:
         text = "Unused space that `warren disks shrink` would give back to the file system."
-        reclaimable = Metric.gauge("store_reclaimable_bytes", text, self._reclaimable_bytes())
+        view, spans = self._view, self.spans
         return [
-            *node_metrics(self._view, self._flushes_ms, self.spans),
+            *view.metrics.of_parts(),
+            *[metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(view)],
+            *view.metrics.latencies(self._flushes_ms),
+            Metric.counter(
+                "spans_exported", "Spans that the OpenTelemetry collector has taken.", spans.exported
+            ),
+            Metric.counter(
+                "spans_dropped", "Spans that it has refused, or not taken in time.", spans.dropped
+            ),
+            view.metrics.of_firehose(),
             self._memory_holders.metric(),
-            reclaimable,
+            Metric.gauge("store_reclaimable_bytes", text, self._reclaimable_bytes()),
             *self._scrub_status().metrics(),
         ]
 

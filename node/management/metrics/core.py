@@ -1,22 +1,12 @@
-"""Warren's metrics of a node: those of its status, memory, replication, protocols and latencies."""
+"""Warren's metrics of a node that need no core: those of its status, and the counts of exported spans."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
 from cluster.membership.moves import MoveKind
-from cluster.replication.histogram import Histogram
 from cluster.roster import State
-from node.management.interfaces import (
-    HistogramMetric,
-    Metric,
-    NodeStatus,
-    Samples,
-    ShardStatus,
-    samples_by_label,
-)
-from node.management.protocol_stats import PROTOCOL_STATS
-from node.management.view.node import NodeView
+from node.management.interfaces import Metric, NodeStatus, Samples, ShardStatus, samples_by_label
 
 SITE_ROLES = ("primary", "standby", "retired")
 
@@ -27,17 +17,6 @@ class SpanCounts:
 
     exported: int = 0
     dropped: int = 0
-
-
-def node_metrics(view: NodeView, flushes_ms: Histogram, spans: SpanCounts) -> list[Metric | HistogramMetric]:
-    return [
-        *view.metrics.of_parts(),
-        *[metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(view)],
-        *view.metrics.latencies(flushes_ms),
-        Metric.counter("spans_exported", "Spans that the OpenTelemetry collector has taken.", spans.exported),
-        Metric.counter("spans_dropped", "Spans that it has refused, or not taken in time.", spans.dropped),
-        view.metrics.of_firehose(),
-    ]
 
 
 def status_metrics(status: NodeStatus) -> list[Metric]:
