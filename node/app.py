@@ -131,13 +131,6 @@ def run(config: Config, reload: Callable[[], Config], orders: Orders | None = No
     return 0
 
 
-def _spawn(work: Coroutine[None, None, None]) -> asyncio.Task[None]:
-    """Start a task whose exception the event loop logs at once, not when the task is collected."""
-    task = asyncio.create_task(work)
-    task.add_done_callback(lambda done: done.cancelled() or done.result())
-    return task
-
-
 def _open_ports(config: Config) -> list[OpenPort]:
     """The listeners, as the HTTP API reports them."""
     addresses = {
@@ -209,6 +202,13 @@ class Node:
             raise StartupError(str(self._failure)) from self._failure
         logger.info("node %s has stopped", self._config.name)
 
+    def _spawn(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Start a task that the shutdown cancels. Its exception is logged at once, not when the task is collected."""
+        task = asyncio.create_task(work)
+        task.add_done_callback(lambda done: done.cancelled() or done.result())
+        self._tasks.append(task)
+        return task
+
     def _on_signal(self, number: signal.Signals) -> None:
         logger.info("node %s stops: %s", self._config.name, number.name)
         self.must_restart = False
@@ -227,7 +227,7 @@ class Node:
             is_stranded=bootstrap.needs_peer_to_start,
             on_leave=self._on_primary_role_lost,
         )
-        self._tasks.append(_spawn(self._other_site.run()))
+        self._spawn(self._other_site.run())
         return Standby(config, resources, self._siblings, client) if bootstrap.is_standby else None
 
     def _build(self) -> None:
@@ -398,7 +398,7 @@ class Node:
             lambda: core.metadata.accounts.user("guest"), self._login_gate.admits_guest
         )
         self._cluster_stats = ClusterStats(self._build_local_stats(), self._queries)
-        scrub_alarms = self._build_scrubber()
+        self._build_scrubber()
         self._status = CoreStatus(
             config,
             self._view,
@@ -413,7 +413,8 @@ class Node:
                 LocalAlarm("certificate", self._resources.tls.alarm),
                 LocalAlarm("no_seeds", lambda: no_seeds_alarm(config, core.host.roster)),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
-                *scrub_alarms,
+                LocalAlarm("damaged_store", lambda: self._scrubber.status().damage_alarm()),
+                LocalAlarm("scrub", lambda: self._scrubber.status().scrub_alarm()),
             ],
             log_bytes=self._store.log_bytes,
             cluster_id=self._resources.directory.identity.cluster_id,
@@ -428,7 +429,7 @@ class Node:
             ],
         )
 
-    def _build_scrubber(self) -> list[LocalAlarm]:
+    def _build_scrubber(self) -> None:
         environment, thread = self._environment, ThreadPoolExecutor(1, "scrub")
         repairs = self._repairs = NodeRepairs(
             self._core.host,
@@ -440,10 +441,6 @@ class Node:
         )
         scrubber = self._scrubber = Scrubber(self._config, environment, thread, repairs.attempt)
         self._queries.serve(Scrub, partial(answer_scrub, scrubber.begin, scrubber.status))
-        return [
-            LocalAlarm("damaged_store", lambda: scrubber.status().damage_alarm()),
-            LocalAlarm("scrub", lambda: scrubber.status().scrub_alarm()),
-        ]
 
     def _build_local_stats(self) -> LocalStats:
         config = self._config
@@ -495,10 +492,9 @@ class Node:
         """A single node has its configured user before it opens a port. A failure of the node cancels the wait."""
         user, imported, is_new = self._default_user, self._resources.imported_users, self._bootstrap.is_new
         if is_new:
-            self._default_user_task = _spawn(user.create(imported))
+            self._default_user_task = self._spawn(user.create(imported))
             await asyncio.wait([self._default_user_task])
-        self._default_user_task = _spawn(user.finish(imported, is_resumed=not is_new))
-        self._tasks.append(self._default_user_task)
+        self._default_user_task = self._spawn(user.finish(imported, is_resumed=not is_new))
         if not is_new and self._core.host.roster.is_one_node:
             await asyncio.wait([self._default_user_task], timeout=DEFAULT_USER_WAIT_S_MAX)
 
@@ -525,7 +521,7 @@ class Node:
             self._ports,
             self._fail,
         )
-        self._tasks.append(_spawn(participant.run()))
+        self._spawn(participant.run())
 
     async def _serve_clients(self) -> None:
         resources = self._resources
@@ -537,18 +533,16 @@ class Node:
         if is_image():
             await self._plugins.start(self._siblings.process)
         if not self._siblings.is_supervised:
-            self._tasks.append(_spawn(self._ports.follow_retirement(self._core, self._stop, self._fail)))
+            self._spawn(self._ports.follow_retirement(self._core, self._stop, self._fail))
         self._status.serving = True
         self._out_of_memory.serve()
         self._links.start()
-        self._tasks.append(_spawn(record(self._cluster_stats, self._status.update_copied)))
+        self._spawn(record(self._cluster_stats, self._status.update_copied))
         if self._config.guest_warning:
-            self._tasks.append(
-                _spawn(self._guest_warning.run(self._administration, is_logged=self._siblings.is_first))
-            )
+            self._spawn(self._guest_warning.run(self._administration, is_logged=self._siblings.is_first))
         if self._siblings.is_first:
             if not self._bootstrap.is_new:
-                self._tasks.append(_spawn(self._default_user.compare()))
+                self._spawn(self._default_user.compare())
             await self._announce_ready()
 
     async def _change_ports(self, config: Config) -> None:
@@ -587,7 +581,7 @@ class Node:
         for note in local.notes() if self._siblings.is_first else ():
             logger.warning("%s", note)
         self._core.host.membership.register(self._bootstrap.profile)
-        self._tasks.append(_spawn(self._roster_follower.run(self._seeds)))
+        self._spawn(self._roster_follower.run(self._seeds))
         if not config.cluster_secret:
             if not self.is_alone:
                 raise StartupError(
