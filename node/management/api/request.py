@@ -192,6 +192,10 @@ class ApiRequest:
         """The vhosts that the caller can access."""
         return [vhost for vhost in self.metadata.vhosts.names() if self.may_enter(vhost)]
 
+    def selected_vhosts(self) -> list[str]:
+        """That of the path, or all that the caller can access if it names none. It raises as `vhost`."""
+        return [self.vhost] if "vhost" in self.path else self.accessible_vhosts()
+
     async def decided(self, check: Callable[[], T]) -> T:
         """The result of a check of the caller's permissions. It waits if a server decides them.
 

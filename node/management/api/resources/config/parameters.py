@@ -41,13 +41,7 @@ class Parameters(Resource, path="parameters", read_tag=POLICYMAKER):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return _list(
-            [
-                one
-                for vhost in request.accessible_vhosts()
-                for one in request.metadata.parameters.in_vhost(vhost)
-            ]
-        )
+        return _list(_selected(request))
 
 
 class ParametersOfComponent(Resource, path="parameters/{component}", read_tag=POLICYMAKER):
@@ -55,7 +49,7 @@ class ParametersOfComponent(Resource, path="parameters/{component}", read_tag=PO
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return _list([one for vhost in request.accessible_vhosts() for one in _of_component(request, vhost)])
+        return _list(_selected(request))
 
 
 class ParametersOfComponentInVhost(
@@ -65,7 +59,7 @@ class ParametersOfComponentInVhost(
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return _list(_of_component(request, request.vhost))
+        return _list(_selected(request))
 
 
 class OneParameter(
@@ -124,9 +118,11 @@ def _require_admin_if_reserved(request: ApiRequest) -> None:
         request.require_tag(Tag.ADMINISTRATOR)
 
 
-def _of_component(request: ApiRequest, vhost: str) -> list[Parameter]:
+def _selected(request: ApiRequest) -> list[Parameter]:
+    """Those of the vhost and of the component, if the path names them."""
+    by_vhost = map(request.metadata.parameters.in_vhost, request.selected_vhosts())
     return [
-        one for one in request.metadata.parameters.in_vhost(vhost) if one.component == request["component"]
+        one for each in by_vhost for one in each if request.path.get("component") in (None, one.component)
     ]
 
 

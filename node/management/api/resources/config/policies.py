@@ -57,11 +57,9 @@ class Policies(Resource, path="policies"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return self._list(request, request.accessible_vhosts())
-
-    def _list(self, request: ApiRequest, vhosts: list[str]) -> Listing[Any]:
         by_vhost = [
-            request.metadata.policies.in_vhost(vhost, is_operator=self.is_operator) for vhost in vhosts
+            request.metadata.policies.in_vhost(vhost, is_operator=self.is_operator)
+            for vhost in request.selected_vhosts()
         ]
         return Listing(
             [policy for policies in by_vhost for policy in policies],
@@ -76,7 +74,7 @@ class PoliciesOfVhost(Policies, path="policies/{vhost}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return self._list(request, [request.vhost])
+        return await super().get(request)
 
 
 class OnePolicy(

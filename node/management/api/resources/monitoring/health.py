@@ -112,7 +112,7 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
     async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node knows a leader for each."""
         view = request.view
-        vhosts = [request.vhost] if "vhost" in request.path else request.accessible_vhosts()
+        vhosts = request.selected_vhosts()
         pattern = await asyncio.to_thread(automaton_of, request.path.get("pattern", ""))
         groups = {gid for gid, handle in view.cluster.groups.items() if not handle.leader} - {METADATA_GROUP}
         records = (
