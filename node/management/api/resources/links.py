@@ -33,15 +33,11 @@ class LinkPause(Resource, path="links/{vhost}/{component}/{name}/pause", write_t
 
     async def put(self, request: ApiRequest) -> None:
         """Pause them until a `DELETE`."""
-        await apply_link_action(
-            request, request.vhost, request["component"], request["name"], LinkAction.PAUSE
-        )
+        await _apply_to_path(request, LinkAction.PAUSE)
 
     async def delete(self, request: ApiRequest) -> None:
         """Resume them."""
-        await apply_link_action(
-            request, request.vhost, request["component"], request["name"], LinkAction.RESUME
-        )
+        await _apply_to_path(request, LinkAction.RESUME)
 
 
 class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", write_tag=Tag.POLICYMAKER):
@@ -49,9 +45,11 @@ class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", wri
 
     async def post(self, request: ApiRequest) -> None:
         """Open them anew. 400 while they are paused."""
-        await apply_link_action(
-            request, request.vhost, request["component"], request["name"], LinkAction.RESTART
-        )
+        await _apply_to_path(request, LinkAction.RESTART)
+
+
+async def _apply_to_path(request: ApiRequest, action: LinkAction) -> None:
+    await apply_link_action(request, request.vhost, request["component"], request["name"], action)
 
 
 async def link_rows(request: ApiRequest, component: str | None = None) -> list[dict[str, Any]]:

@@ -1,6 +1,6 @@
 """`/api/exchanges`: exchanges. In a path the default exchange is called `amq.default`, in JSON its name is empty."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import chain
 from typing import Any
 
@@ -41,8 +41,7 @@ class AllExchanges(Resource, path="exchanges"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        by_vhost = [request.metadata.topology.exchanges(vhost) for vhost in request.accessible_vhosts()]
-        return await _list(request, chain.from_iterable(by_vhost))
+        return await _list(request)
 
 
 class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
@@ -51,7 +50,7 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return await _list(request, request.metadata.topology.exchanges(request.vhost))
+        return await _list(request)
 
 
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
@@ -94,7 +93,8 @@ def find_exchange(request: ApiRequest) -> ExchangeRecord:
     return errors.found_or_404(request.metadata.topology.exchange(request.vhost, exchange_name(request)))
 
 
-async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
+async def _list(request: ApiRequest) -> Listing[ExchangeRecord]:
+    by_vhost = [request.metadata.topology.exchanges(vhost) for vhost in request.selected_vhosts()]
     traffic = await request.node.stats.traffic([])
     counters = SampleRange(request, "msg_rates")
 
@@ -107,7 +107,7 @@ async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listi
         return shown
 
     return Listing(
-        records,
+        chain.from_iterable(by_vhost),
         show,
         lambda record: (record.vhost, record.name),
         prepare=prepare,
