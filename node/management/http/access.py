@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Set
 from dataclasses import dataclass
 
 from aiohttp import web
-from aiohttp.typedefs import Middleware
 
 from node.auth.client_address import is_loopback
 from node.auth.failed_logins import FailedLoginLog
@@ -52,15 +51,10 @@ class AccessGuard:
     trusts_loopback: bool
     has_api: bool
 
-    @property
-    def check(self) -> Middleware:
-
-        @web.middleware
-        async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
-            rejection = None if self._is_public(request) else await self._log_in(request)
-            return rejection if rejection is not None else await _handle(request, handler)
-
-        return check
+    @web.middleware
+    async def check(self, request: web.Request, handler: Handler) -> web.StreamResponse:
+        rejection = None if self._is_public(request) else await self._log_in(request)
+        return rejection if rejection is not None else await _handle(request, handler)
 
     def _is_public(self, request: web.Request) -> bool:
         path = request.path
