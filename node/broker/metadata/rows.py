@@ -7,6 +7,7 @@ they change. So an object that comes and goes between two checkpoints costs noth
 
 import zlib
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from enum import IntEnum
 from gc import get_referents
 from itertools import compress, islice, takewhile
@@ -336,6 +337,7 @@ _TOPIC_WORD_BYTES = 280
 """For each word of a binding key, which a topic exchange keeps in a tree."""
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class MetadataRows:
     """All persistent entities, and which of them are dirty since the last checkpoint.
 
@@ -353,25 +355,15 @@ class MetadataRows:
         change_counts: the same, by kind.
     """
 
-    __slots__ = (
-        "_dirty",
-        "_entities",
-        "_saved_uid",
-        "_unsaved",
-        "change_count",
-        "change_counts",
-        "change_log",
-        "last_uid",
-    )
-
-    def __init__(self) -> None:
-        self._entities: dict[int, Any] = {_HEADER_KEY: HeaderRow(FORMAT_VERSION, 0)}
-        self._dirty: dict[int, bool] = {}
-        self._saved_uid = -1
-        self._unsaved: list[int] = []  # while a checkpoint is prepared: the next new places, by falling uid
-        self.change_log: list[RowChange] | None = None
-        self.change_count = self.last_uid = 0
-        self.change_counts = dict.fromkeys(RowKind, 0)
+    last_uid: int = 0
+    change_log: list[RowChange] | None = None
+    change_count: int = 0
+    change_counts: dict[RowKind, int] = field(default_factory=lambda: dict.fromkeys(RowKind, 0))
+    _entities: dict[int, Any] = field(default_factory=lambda: {_HEADER_KEY: HeaderRow(FORMAT_VERSION, 0)})
+    _dirty: dict[int, bool] = field(default_factory=dict)
+    _saved_uid: int = -1
+    # While a checkpoint is prepared: the next new places, by falling uid.
+    _unsaved: list[int] = field(default_factory=list)
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
         """Add or replace an entity. One that has changed in place is put again."""
@@ -516,11 +508,11 @@ def _filter_bytes(text: str) -> int:
 def _varying_bytes(entity: object) -> int:
     """The memory of an entity that depends on the names and arguments which a client has chosen."""
     size_bytes = 0
-    for field in get_referents(entity) or (entity,):
-        if isinstance(field, (str, bytes)):
-            size_bytes += getsizeof(field)
-        elif isinstance(field, tuple):
-            size_bytes += sum(map(getsizeof, field))
+    for value in get_referents(entity) or (entity,):
+        if isinstance(value, (str, bytes)):
+            size_bytes += getsizeof(value)
+        elif isinstance(value, tuple):
+            size_bytes += sum(map(getsizeof, value))
     if isinstance(entity, ExchangeRecord):
         size_bytes += estimate_memory_bytes(dict(entity.arguments))
     return size_bytes

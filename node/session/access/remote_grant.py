@@ -5,8 +5,9 @@ runs it by `decided` (`node.session.access.remote_checks`), which asks the serve
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
 from itertools import islice
-from typing import Final, NamedTuple, TypeVar
+from typing import ClassVar, Final, NamedTuple, TypeVar
 
 from node.broker.metadata.accounts.permissions import (
     resource_access_error,
@@ -42,6 +43,7 @@ Answers = Mapping[AccessQuestion, bool | None]
 """None: the server has not answered."""
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class RemoteGrant:
     """It stands where the `Grant` of a token does.
 
@@ -54,38 +56,22 @@ class RemoteGrant:
         on_expiry: called when the answers have expired, to drop what was derived from them.
     """
 
-    __slots__ = (
-        "_answers",
-        "_is_reconsidering",
-        "_questions_to_ask",
-        "_unexpired_questions",
-        "_vhost_answers",
-        "has_topics",
-        "on_expiry",
-        "open_kinds",
-        "principal",
-        "tags",
-        "timer_due_ms",
-    )  # fmt: skip
+    ends_s: ClassVar[int] = NEVER_MS
+    subject: ClassVar[str] = ""
 
-    ends_s: Final = NEVER_MS
-    subject: Final = ""
-
-    def __init__(
-        self, principal: object, tags: tuple[str, ...], open_kinds: frozenset[str], *, has_topics: bool = True
-    ) -> None:
-        self.principal = principal
-        self.tags = tags
-        self.open_kinds = open_kinds
-        self.has_topics = has_topics
-        self.timer_due_ms = NEVER_MS
-        self.on_expiry: Callable[[], None] | None = None
-        self._vhost_answers: dict[AccessQuestion, bool | None] = {}  # only `reconsider` asks for these again
-        self._answers: dict[AccessQuestion, bool | None] = {}  # the last ones, oldest first
-        # The answers of both kinds that have not expired.
-        self._unexpired_questions: set[AccessQuestion] = set()
-        self._is_reconsidering = False
-        self._questions_to_ask: dict[AccessQuestion, bool] | None = None
+    principal: object
+    tags: tuple[str, ...]
+    open_kinds: frozenset[str]
+    has_topics: bool = True
+    timer_due_ms: int = NEVER_MS
+    on_expiry: Callable[[], None] | None = None
+    # Only `reconsider` asks for these again.
+    _vhost_answers: dict[AccessQuestion, bool | None] = field(default_factory=dict)
+    _answers: dict[AccessQuestion, bool | None] = field(default_factory=dict)  # the last ones, oldest first
+    # The answers of both kinds that have not expired.
+    _unexpired_questions: set[AccessQuestion] = field(default_factory=set)
+    _is_reconsidering: bool = False
+    _questions_to_ask: dict[AccessQuestion, bool] | None = None
 
     # Questions and answers
 

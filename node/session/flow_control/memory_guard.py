@@ -16,6 +16,7 @@ Messages in queues are not charged. They are on disk, and back-pressure bounds t
 
 from collections import deque
 from collections.abc import Generator, Hashable
+from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -71,33 +72,22 @@ class Room(NamedTuple):
 UNMEASURED_ROOM: Final = Room(1 << 50, 8 << 20)
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class _Account:
     """The charges of one kind against one room, which so many `nodes` spend at the same time."""
 
-    __slots__ = (
-        "_spent_bytes_by_tick",
-        "held",
-        "is_low",
-        "is_settled",
-        "is_shared",
-        "measured",
-        "nodes",
-        "reserved",
-        "room",
-        "unmeasured_bytes",
-    )
-
-    def __init__(self, *, is_shared: bool) -> None:
-        self.is_shared = is_shared
-        self.is_settled = True  # all its charges are measured, and nothing is reserved: time changes nothing
-        self.room = UNMEASURED_ROOM
-        self.nodes = 1
-        self.is_low = False
-        self.unmeasured_bytes = 0
-        self._spent_bytes_by_tick = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
-        self.reserved: Budget[Hashable] = Budget(0, ())  # by connection, or by the key of what outlasts one
-        self.held: dict[ClientConnection, int] = {}  # since when each connection has a part of it
-        self.measured = Signal()  # it resumes one script after the other, while there is room
+    is_shared: bool
+    is_settled: bool = True  # all its charges are measured, and nothing is reserved: time changes nothing
+    room: Room = UNMEASURED_ROOM
+    nodes: int = 1
+    is_low: bool = False
+    unmeasured_bytes: int = 0
+    # Its share of each tick, newest last.
+    _spent_bytes_by_tick: deque[int] = field(default_factory=lambda: deque([0] * UNMEASURED_TICKS))
+    # By connection, or by the key of what outlasts one.
+    reserved: Budget[Hashable] = field(default_factory=lambda: Budget(0, ()))
+    held: dict[ClientConnection, int] = field(default_factory=dict)  # since when each has a part of it
+    measured: Signal = field(default_factory=Signal)  # it resumes one script at a time, while there is room
 
     @property
     def is_spent(self) -> bool:

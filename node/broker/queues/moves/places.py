@@ -6,6 +6,7 @@ dead message never revives, so each live run lies within one span.
 
 from array import array
 from bisect import bisect_right
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
@@ -24,28 +25,19 @@ COLUMN_COUNT: Final = 6
 _COUNT_COLUMN, _NEW_INDEX_COLUMN = 3, 4
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class PlaceTable:
     """`blocks` has one for each command `copy_messages`, and `end` is the place behind the last span."""
 
-    __slots__ = (
-        "_block_start_places",
-        "_counts",
-        "_indexes",
-        "_last_found_position",
-        "_packed_pins",
-        "blocks",
-        "end",
-    )
-
-    def __init__(self) -> None:
-        self.blocks: list[bytes] = []
-        self.end: Place = (0, 0, 0)
-        self._block_start_places: list[list[int]] = []
-        self._indexes = array("Q")  # of the entries with the copies, ascending
-        self._counts = array("Q")  # of their `pins`
-        self._packed_pins: list[bytes] = []  # as they come, because clients wait for their release
-        # The position that was found last. Mostly the next run is there, or beside it.
-        self._last_found_position = 0
+    blocks: list[bytes] = field(default_factory=list)
+    end: Place = (0, 0, 0)
+    _block_start_places: list[list[int]] = field(default_factory=list)
+    # Of the entries with the copies, ascending.
+    _indexes: "array[int]" = field(default_factory=lambda: array("Q"))
+    _counts: "array[int]" = field(default_factory=lambda: array("Q"))  # of their `pins`
+    # Packed as they come, because clients wait for their release.
+    _packed_pins: list[bytes] = field(default_factory=list)
+    _last_found_position: int = 0  # mostly the next run is there, or beside it
 
     def add(self, block: bytes) -> None:
         self.blocks.append(block)

@@ -6,6 +6,7 @@ count references: its owner does, for what it adds and for what it gets back.
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 from functools import lru_cache
 from itertools import chain
 from operator import attrgetter
@@ -120,6 +121,7 @@ _Block = bytes | list[Extent]
 _start_of, _ts_of, _order_of = attrgetter("start"), attrgetter("ts"), attrgetter("rank", "start")
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class History:
     """Invariant: where blocks are cut follows from the changes alone. Replicas differ only in which are packed.
 
@@ -132,29 +134,18 @@ class History:
         saved: the blocks in the last checkpoint, by their first position.
     """
 
-    __slots__ = (
-        "_block_starts",
-        "_blocks",
-        "_counts",
-        "_stays_packed",
-        "acked_bytes",
-        "count",
-        "end",
-        "head_bytes",
-        "rewrites",
-        "saved",
-        "size_bytes",
-    )  # fmt: skip
-
-    def __init__(self, end: int = 0) -> None:
-        self.end = end
-        self.count = self.size_bytes = self.head_bytes = self.acked_bytes = 0
-        self.rewrites = 0
-        self.saved: dict[int, bytes] = {}
-        self._blocks: list[_Block] = []
-        self._block_starts: list[int] = []
-        self._stays_packed = False  # see `keep_packed`
-        self._counts: list[int] = []  # the messages of each block: a replay leaves gaps between positions
+    end: int = 0
+    count: int = 0
+    size_bytes: int = 0
+    head_bytes: int = 0
+    acked_bytes: int = 0
+    rewrites: int = 0
+    saved: dict[int, bytes] = field(default_factory=dict)
+    _blocks: list[_Block] = field(default_factory=list)
+    _block_starts: list[int] = field(default_factory=list)
+    _stays_packed: bool = False  # see `keep_packed`
+    # The messages of each block: a replay leaves gaps between positions.
+    _counts: list[int] = field(default_factory=list)
 
     # --- reading ---
 

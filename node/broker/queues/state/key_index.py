@@ -10,6 +10,7 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import compress
 from sys import getsizeof
 from typing import Final
@@ -27,6 +28,7 @@ _RECORD_BYTES: Final = 10
 _SPAN_BYTES: Final = 24
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class KeyIndex:
     """Invariant: it has exactly the parked messages from `_start` on, those in `_pending_removals`, and maybe
     some before.
@@ -35,24 +37,15 @@ class KeyIndex:
     unless it is before `_start`. No segment is empty.
     """
 
-    __slots__ = (
-        "_first_position_by_key",
-        "_last_position_by_key",
-        "_pending_removals",
-        "_pruned_position",
-        "_segment_numbers",
-        "_segments",
-        "_start",
-    )
-
-    def __init__(self) -> None:
-        self._start = self._pruned_position = 0
-        self._first_position_by_key: dict[int, int] = {}
-        self._last_position_by_key: dict[int, int] = {}  # in the same order
-        self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
-        self._segment_numbers: list[int] = []  # of the segments, ascending
-        # Keys by segment and slot, each before its first.
-        self._pending_removals: dict[int, dict[int, int]] = {}
+    _start: int = 0
+    _pruned_position: int = 0
+    _first_position_by_key: dict[int, int] = field(default_factory=dict)
+    _last_position_by_key: dict[int, int] = field(default_factory=dict)  # in the same order
+    # A segment is open if it has changed.
+    _segments: "dict[int, bytes | tuple[array[int], array[int]]]" = field(default_factory=dict)
+    _segment_numbers: list[int] = field(default_factory=list)  # of the segments, ascending
+    # Keys by segment and slot, each before its first.
+    _pending_removals: dict[int, dict[int, int]] = field(default_factory=dict)
 
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""

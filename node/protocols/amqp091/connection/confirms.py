@@ -7,6 +7,7 @@ leader.
 """
 
 import struct
+from dataclasses import dataclass, field
 from typing import Final
 
 _FRAME: Final = struct.Struct(">BHIHHQBB")
@@ -20,26 +21,17 @@ _METHOD_BY_OUTCOME: Final = ((_NACK, _REQUEUE), (_ACK, 0))
 publisher. But RabbitMQ sends true there, and clients are used to it."""
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class Confirms:
     """The confirm sequence of one channel. `next_seq` is the number of the next published message, from 1."""
 
-    __slots__ = (
-        "_confirmed_up_to",
-        "_pending",
-        "_range_first_by_last",
-        "_range_last_by_first",
-        "channel",
-        "next_seq",
-    )
-
-    def __init__(self, channel: int) -> None:
-        self.channel = channel
-        self.next_seq = 1
-        self._confirmed_up_to = 0  # every number up to this one is confirmed
-        # The confirmed ranges above `_confirmed_up_to`, never adjacent: each end by the other.
-        self._range_last_by_first: dict[int, int] = {}
-        self._range_first_by_last: dict[int, int] = {}
-        self._pending: list[tuple[int, int, bool]] = []
+    channel: int
+    next_seq: int = 1
+    _confirmed_up_to: int = 0  # every number up to this one is confirmed
+    # The confirmed ranges above `_confirmed_up_to`, never adjacent: each end by the other.
+    _range_last_by_first: dict[int, int] = field(default_factory=dict)
+    _range_first_by_last: dict[int, int] = field(default_factory=dict)
+    _pending: list[tuple[int, int, bool]] = field(default_factory=list)
 
     @property
     def open_count(self) -> int:

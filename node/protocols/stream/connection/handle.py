@@ -1,6 +1,7 @@
 """What publishers and subscriptions share: an id that the client has chosen, and the answers that open and end them."""
 
 from collections import Counter
+from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
 from node.connection.lifecycle import EventsOf
@@ -12,6 +13,7 @@ from node.protocols.stream.wire.codes import Code, code_of
 EventT = TypeVar("EventT")
 
 
+@dataclass(slots=True, eq=False, repr=False)
 class SharedConnectionState(Generic[EventT]):
     """The part of a connection that its handles use.
 
@@ -25,27 +27,15 @@ class SharedConnectionState(Generic[EventT]):
         consumer_update_count: how often ConsumerUpdate was sent.
     """
 
-    __slots__ = (
-        "chunks",
-        "consumer_update_count",
-        "deliver_version",
-        "errors",
-        "events",
-        "frame_max",
-        "gathered",
-        "handles",
-        "held_bytes",
-    )
-
-    def __init__(self, chunks: list[bytes], frame_max: int) -> None:
-        self.chunks = chunks
-        self.frame_max = frame_max
-        self.handles: dict[Handle, None] = {}
-        self.events: EventsOf[EventT | ChannelEvent] = []
-        self.gathered: dict[Handle, None] = {}
-        self.deliver_version = 1
-        self.held_bytes = self.consumer_update_count = 0
-        self.errors: Counter[int] = Counter()
+    chunks: list[bytes]
+    frame_max: int
+    handles: dict["Handle", None] = field(default_factory=dict)
+    events: EventsOf[EventT | ChannelEvent] = field(default_factory=list)
+    gathered: dict["Handle", None] = field(default_factory=dict)
+    deliver_version: int = 1
+    held_bytes: int = 0
+    consumer_update_count: int = 0
+    errors: Counter[int] = field(default_factory=Counter)
 
     def send(self, code: Code, *coded: bytes) -> None:
         """Write frames that have this code."""
