@@ -31,7 +31,7 @@ from node.protocols.stomp.connection.receipts import Receipts
 from node.protocols.stomp.connection.subscriptions import Subscriptions, unknown_ack_error
 from node.protocols.stomp.wire.acks import AckRange, acked_id
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
-from node.protocols.stomp.wire.frames import Frame, flag_in
+from node.protocols.stomp.wire.frames import Frame, flag_in, require_header
 from node.protocols.stomp.wire.properties import TEMP_QUEUE
 from node.protocols.stomp.wire.sends import Resolve, Sends, single_send
 
@@ -121,7 +121,7 @@ class Requests:
             case b"UNSUBSCRIBE":
                 self.step(Unsubscribe(frame._replace(body=b"")), receipt)
             case b"BEGIN":
-                self._begin(_transaction_in(frame), receipt)
+                self._begin(require_header(frame, b"transaction"), receipt)
             case b"COMMIT":
                 self._commit(self._known_transaction_in(frame), receipt)
             case b"ABORT":
@@ -187,14 +187,7 @@ class Requests:
         self.step(Commit(name, settled), *receipts, receipt)
 
     def _known_transaction_in(self, frame: Frame) -> bytes:
-        name = _transaction_in(frame)
+        name = require_header(frame, b"transaction")
         if name not in self._transactions:
             raise FrameRefused("Bad transaction", f'Invalid transaction identifier: "{quoted(name)}"\n')
         return name
-
-
-def _transaction_in(frame: Frame) -> bytes:
-    if b"transaction" not in frame.headers:
-        text = f"\"{frame.command.decode()}\" must include a 'transaction' header\n"
-        raise FrameRefused("Missing transaction", text)
-    return frame.headers[b"transaction"]

@@ -20,9 +20,8 @@ from node.protocols.stomp.session.destinations import (
     subscription_queue_options,
 )
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
-from node.protocols.stomp.wire.frames import Frame, Headers, number_in, parse_unsigned
+from node.protocols.stomp.wire.frames import Frame, Headers, number_in, parse_unsigned, require_header
 from node.protocols.stomp.wire.properties import TEMP_QUEUE
-from node.protocols.stomp.wire.sends import destination_in
 from node.session.access.access_control import require_access
 from node.session.channels.consume import cancel, consume
 from node.session.channels.holder import ConsumerOptions
@@ -43,7 +42,8 @@ PREFETCH_MAX: Final = 65_535
 
 def subscribe(channel: StompChannel, frame: Frame) -> Script:
     headers = frame.headers
-    path, tag, mode = path_of(destination_in(frame), "SUBSCRIBE"), _tag_of(frame), _ack_mode_of(headers)
+    path = path_of(require_header(frame, b"destination"), "SUBSCRIBE")
+    tag, mode = _tag_of(frame), _ack_mode_of(headers)
     if tag in channel.consumers:
         text = f"A subscription identified by '{tag}' already exists."
         raise StompError("Duplicated subscription identifier", text)

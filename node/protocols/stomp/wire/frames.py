@@ -135,6 +135,13 @@ def number_in(headers: Headers, name: bytes, value_max: int = LONG_MAX) -> int:
     return value
 
 
+def require_header(frame: Frame, name: bytes) -> bytes:
+    if name not in frame.headers:
+        text = f"\"{frame.command.decode()}\" must include a '{name.decode()}' header\n"
+        raise FrameRefused(f"Missing {name.decode()}", text)
+    return frame.headers[name]
+
+
 def flag_in(headers: Headers, name: bytes, *, default: bool = False) -> bool:
     """Python's clients send `True`. As in RabbitMQ, what is neither true nor false counts as absent."""
     return _BOOLEANS.get(headers.get(name, b"").lower(), default)

@@ -8,8 +8,7 @@ from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.codec import is_special
 from node.message.published_run import SPECIAL_FLAG, PublishedRun
 from node.message.records import joined_record
-from node.protocols.stomp.wire.errors import FrameRefused
-from node.protocols.stomp.wire.frames import Frame, Headers, read_frame, skip_gap
+from node.protocols.stomp.wire.frames import Frame, Headers, read_frame, require_header, skip_gap
 from node.protocols.stomp.wire.properties import TEMP_QUEUE, encode_properties
 
 Resolve = Callable[[bytes], tuple[bytes, bool]]
@@ -72,13 +71,6 @@ def single_send(frame: Frame, resolve: Resolve) -> Sends:
     return sends
 
 
-def destination_in(frame: Frame) -> bytes:
-    if b"destination" not in frame.headers:
-        text = f"\"{frame.command.decode()}\" must include a 'destination' header\n"
-        raise FrameRefused("Missing destination", text)
-    return frame.headers[b"destination"]
-
-
 def _is_plain(frame: Frame) -> bool:
     return (
         frame.command == b"SEND"
@@ -89,7 +81,7 @@ def _is_plain(frame: Frame) -> bool:
 
 def _add_frame(sends: Sends, frame: Frame, resolve: Resolve) -> tuple[bytes, bytes]:
     """Note the receipt and the queue of a frame. Returns the arguments of its run, and its record."""
-    address, is_declaring = resolve(destination_in(frame))
+    address, is_declaring = resolve(require_header(frame, b"destination"))
     record = joined_record(address, encode_properties(frame.headers), frame.body)
     args = (
         address
