@@ -187,7 +187,7 @@ class SessionContext:
         self.windows = WindowCaps(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
-        self.stream_names = StreamNameAdmission(self.requests, self.memory, self.moves)
+        self.stream_names = StreamNameAdmission(node, self.memory, self.moves)
         self.batcher = RequestBatcher(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()

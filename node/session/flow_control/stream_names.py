@@ -16,7 +16,8 @@ from node.broker.version import Capability
 from node.errors import ResourceError
 from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.session.pending_requests import NoReply, PendingRequests, Script, Task
+from node.session.interfaces import NodeInterface
+from node.session.pending_requests import NoReply, Script, Task
 from node.session.topology.moving_queues import MovingQueues
 
 OFFSET_WAITS_TEXT: Final = "low on memory: an offset with a new name waits for the end of the memory alarm"
@@ -34,12 +35,11 @@ _OffsetKey = tuple[int, int, bytes]
 class StreamNameAdmission:
     """One for each node."""
 
-    __slots__ = ("_memory_guard", "_moves", "_node", "_requests", "_waiting_offsets")
+    __slots__ = ("_memory_guard", "_moves", "_node", "_waiting_offsets")
 
-    def __init__(self, requests: PendingRequests, guard: MemoryGuard, moves: MovingQueues) -> None:
+    def __init__(self, node: NodeInterface, guard: MemoryGuard, moves: MovingQueues) -> None:
         self._moves = moves
-        self._requests = requests
-        self._node = requests.node
+        self._node = node
         self._memory_guard = guard
         self._waiting_offsets: dict[_OffsetKey, int] = {}  # the latest offset of each
 
