@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from typing import Final
 
-from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import encode_json_value
-from node.broker.metadata.rows import FIELD_FORMATS, RowKind
+from node.broker.metadata.rows import RowKind, encode_row
 
 Ancestor = tuple[str, int]
 """The lineage of a backup, and its index of the metadata."""
@@ -26,6 +25,4 @@ def ancestors_of(metadata: MetadataMachine) -> tuple[Ancestor, ...]:
 def ancestors_row(ancestors: Sequence[Ancestor]) -> tuple[bytes, bytes]:
     """The row of the metadata machine that a restore writes. It replaces that of the backup."""
     fields = (*_PARAMETER_KEY, encode_json_value(ancestors[-ANCESTORS_MAX:]))
-    return bytes([RowKind.PARAMETER]) + _PARAMETER_UID.to_bytes(8, "big"), pack_fields(
-        FIELD_FORMATS[RowKind.PARAMETER], fields
-    )
+    return encode_row(RowKind.PARAMETER, _PARAMETER_UID, fields)

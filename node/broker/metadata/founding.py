@@ -6,9 +6,8 @@ whichever node dies. A cluster whose version has no audit trail keeps the row un
 
 from typing import Final, Literal, NamedTuple
 
-from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.policies.parameter import encode_json_value
-from node.broker.metadata.rows import FIELD_FORMATS, RowKind
+from node.broker.metadata.rows import RowKind, encode_row
 
 FOUNDING_PARAMETER: Final = ("", "backup", "founding")
 """The names of the parameter."""
@@ -26,6 +25,4 @@ class Founding(NamedTuple):
     def row(self) -> tuple[bytes, bytes]:
         """Of the metadata machine."""
         fields = (*FOUNDING_PARAMETER, encode_json_value(self._asdict()))
-        return bytes([RowKind.PARAMETER]) + _PARAMETER_UID.to_bytes(8, "big"), pack_fields(
-            FIELD_FORMATS[RowKind.PARAMETER], fields
-        )
+        return encode_row(RowKind.PARAMETER, _PARAMETER_UID, fields)

@@ -534,6 +534,10 @@ def _encode(kind: int, entity: Any) -> bytes:
     return pack_fields(FIELD_FORMATS[kind], _FIELDS_OF[kind](entity) if kind in _FIELDS_OF else entity)
 
 
+def encode_row(kind: RowKind, uid: int, fields: tuple[Any, ...]) -> tuple[bytes, bytes]:
+    return (kind << _KIND_SHIFT | uid).to_bytes(9, "big"), pack_fields(FIELD_FORMATS[kind], fields)
+
+
 def decode_row(key: bytes, value: bytes) -> tuple[RowKind, int, list[Any]]:
     """Its kind, uid and fields."""
     kind = _KINDS.get(key[0]) or RowKind(key[0])

@@ -2,8 +2,8 @@
 
 from typing import Final, NamedTuple
 
-from node.broker.metadata.fields import pack_fields, unpack_fields
-from node.broker.metadata.rows import FIELD_FORMATS, RowKind
+from node.broker.metadata.fields import unpack_fields
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind, encode_row
 
 STANDBY_TAG: Final = "standby"
 SITE_ROW_KINDS: Final = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
@@ -77,5 +77,4 @@ def read_retirement(value: bytes) -> Retirement:
 
 def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
     """The row of the metadata machine that a promotion adds."""
-    key = bytes([RowKind.PREDECESSOR]) + PREDECESSOR_UID.to_bytes(8, "big")
-    return key, pack_fields(FIELD_FORMATS[RowKind.PREDECESSOR], predecessor)
+    return encode_row(RowKind.PREDECESSOR, PREDECESSOR_UID, predecessor)
