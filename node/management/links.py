@@ -31,7 +31,7 @@ LONG_POLL_MS: Final = int(1000 * LATE_PEER_TIMEOUT_S) // 2
 
 
 class ListLinks(Query, about="links"):
-    """The rows of the links that a node owns: node/links/rows.py."""
+    """The rows of the links that a node owns: see `link_row`."""
 
 
 class LinksBehind(Query, about="links behind"):

@@ -1,6 +1,6 @@
 """A change in a shard that cannot lack its audit record, although the two are in different logs.
 
-The metadata first gets the intent (node/broker/metadata/audit/intents.py), then the shard its command, and then the
+The metadata first gets the intent (node/broker/metadata/audit/trail.py), then the shard its command, and then the
 record replaces the intent. During an upgrade from release 1.1 there is no intent.
 """
 

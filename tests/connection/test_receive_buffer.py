@@ -2,7 +2,7 @@
 
 import tracemalloc
 
-from node.connection.receive_buffer import ReceiveBuffer
+from node.connection.lifecycle import ReceiveBuffer
 from node.protocols.amqp091.connection.connection import needed_bytes
 from node.protocols.amqp091.wire.methods import frame
 

@@ -10,7 +10,7 @@ from node.broker.metadata.records import LinkAction, LinkProgress
 from node.broker.metadata.restored_links import with_links_paused
 from node.links import catalog, manager
 from node.links.link import Link
-from node.links.rows import NO_RECORD_REASON, RESTORED_REASON
+from node.links.manager import NO_RECORD_REASON, RESTORED_REASON
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDeclareOk
 from node.session.access.login_tickets import VALID_MS

@@ -8,13 +8,13 @@ import pytest
 from node.broker.metadata.records import LinkAction
 from node.links.amqp.source import AmqpSource
 from node.links.amqp.stream_cursor import StreamCursor
+from node.links.budget import SLOTS_MAX
 from node.links.ends import Message
 from node.links.manager import ManagerOptions
 from node.links.rabbitmq.messages import EncodedMessage, stream_message
 from node.links.rabbitmq.options import NO_PREVIEW_WARNING
 from node.links.rabbitmq.previews import Previews
 from node.links.rabbitmq.receiver import Receiver
-from node.links.slots import SLOTS_MAX
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, decode_header
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire import sections

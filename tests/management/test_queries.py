@@ -10,13 +10,12 @@ import pytest
 from cluster.recovery.participant import RecoveryStep
 from cluster.types import Query
 from node.management.api.resources.messages.remote_search import MessageSearch
-from node.management.members import CopiedBytes
 from node.management.metrics.endpoints import Scrape
 from node.management.mqtt import queries as mqtt
 from node.management.queries import PING, TIMEOUT_S, Queries
 from node.management.recovery import QueuesInGroups, RecoveryProgress
 from node.management.stats import local, replicas
-from node.management.status import LogSizes
+from node.management.status import CopiedBytes, LogSizes
 from tests.management.api.simulated import SimulatedLoop
 from tests.sim.world import START_MS
 

@@ -9,7 +9,7 @@ import pytest
 
 from node.storage.lmdb.decoder import LAYOUTS, BrokenPage, Cell, MetaPage, Trees
 from node.storage.lmdb.pages import PageReader
-from node.storage.scrub.btree import VerifiedTrees
+from node.storage.scrub.tables import VerifiedTrees
 
 # Long keys make the tree deep, and those of odd length are padded in only one layout.
 ROWS = {

@@ -5,7 +5,7 @@ and entries that no message needs any more are released.
 """
 
 from collections import ChainMap, defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import chain
 
 from cluster.replication.steps import Steps, finish
@@ -14,7 +14,6 @@ from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import range_pairs
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
-from node.broker.queues.id_timers import DedupIdTimers
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
@@ -36,6 +35,51 @@ RETRIED_RUNS_MAX = 100_000
 STEP_TIMERS_MAX = 128
 DETACHED_CONSUMERS_MAX = 1_000
 """With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""
+
+FREED_CHUNKS_MAX = 64
+"""In one `apply`, for all queues together. The rest waits for the next entry."""
+
+
+class DedupIdTimers(TimerHeap[int]):
+    """Frees the deduplication ids whose time is over, also in idle queues (`Behaviour.RELEASE_1_1`).
+
+    Unlike `Engine.timers`, they are exact, and so the same on all replicas. Therefore they can share a budget.
+
+    Attributes:
+        queues_evicting_early: the queues whose present x-dedup-max has evicted an id before its window ended.
+    """
+
+    __slots__ = ("_queues", "queues_evicting_early")
+
+    def __init__(self, queues: Mapping[int, Queue]) -> None:
+        super().__init__(lambda uid: queues[uid].dedup_window.due_ts if uid in queues else 0)
+        self._queues = queues
+        self.queues_evicting_early: dict[int, None] = {}
+
+    def rearm(self, queue: Queue) -> None:
+        """Call this after each change to the ids of a queue that has `IdLimits`."""
+        window = queue.dedup_window
+        if window.limits is not None and window.limits.evicted_ms:
+            self.queues_evicting_early[queue.uid] = None
+        elif queue.uid in self.queues_evicting_early:
+            del self.queues_evicting_early[queue.uid]
+        if (due_ts := window.next_due()) != window.due_ts:
+            window.due_ts = due_ts
+            if due_ts:
+                self.add(due_ts, queue.uid)
+                self.trim(len(self._queues))
+
+    def fire(self, now: int, touch: Callable[[int], None]) -> Steps[None]:
+        for _ in range(FREED_CHUNKS_MAX):
+            if (uid := self.pop_due(now)) is None:
+                return
+            window = self._queues[uid].dedup_window
+            window.due_ts = 0
+            window.expire(now)
+            window.free_chunks(1)
+            self.rearm(self._queues[uid])
+            touch(uid)
+            yield
 
 
 class Engine:

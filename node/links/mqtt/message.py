@@ -33,7 +33,7 @@ class MqttMessage(Message):
     head: Header
     identifiers: tuple[int, ...] = ()  # of the subscriptions for which it has come
     receipt: DeliveryProgress | None = None
-    hops: bytes = b""  # an encoded property, which is sent if it fits; see rings.py
+    hops: bytes = b""  # an encoded property, which is sent if it fits; see `record_hop`
 
     @property
     def title(self) -> str:

@@ -3,8 +3,8 @@
 Each filter has a packet of its own, because brokers limit the filters of a packet without saying so.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import cycle
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import combinations, cycle
 from typing import Final
 
 from node.links.connection import REQUEST_TIMEOUT_MS
@@ -12,7 +12,6 @@ from node.links.mqtt import packets
 from node.links.mqtt.client import MqttClient
 from node.links.mqtt.notices import Notices
 from node.links.mqtt.overlaps import FilterPrecedence, covering_filters, overlap
-from node.links.mqtt.strays import FilterGuesser
 from node.protocols.mqtt.wire.properties import SUBSCRIPTION_ID_AVAILABLE
 
 RETRY_MS: Final = 10_000
@@ -21,6 +20,44 @@ COVER_TRIES_MAX: Final = 3
 """Some brokers refuse a filter by ending the connection."""
 _PACKET_IDS: Final = range(0xF000, 0x10000)
 """Above those of messages."""
+
+ROUND_MS: Final = 10_000
+ROUND_BYTES_MAX: Final = 96 << 10
+"""Of the guesses in that time. They cover all filters of a topic with eight levels."""
+TOTAL_BYTES_MAX: Final = 512 << 10
+"""Until the bridge starts again. A broker may have filters that no client can remove."""
+GUESS_OVERHEAD_BYTES: Final = 64
+TOPIC_SIZE_MAX: Final = 4_096
+"""In characters. The filters of a longer one might not fit into a packet."""
+
+
+class FilterGuesser:
+    """Finds the filters that a session has from an unknown predecessor, so that they can be removed.
+
+    MQTT cannot list them, and Clean Start would discard the messages that wait for the bridge. But a message that no
+    known filter matches shows that there is one, and only few filters match a topic: each level is the topic's or `+`,
+    and `#` may stand for the rest. Unsubscribing from a filter that the session lacks does nothing.
+
+    It names no filter twice.
+    """
+
+    def __init__(self) -> None:
+        self._guessed: set[str] = set()
+        self._spent_bytes = self._bytes_max = self._round_end_ms = 0
+
+    def guess(self, topic: str, now_ms: int) -> Iterator[str]:
+        if now_ms >= self._round_end_ms:
+            self._round_end_ms = now_ms + ROUND_MS
+            self._bytes_max = min(self._spent_bytes + ROUND_BYTES_MAX, TOTAL_BYTES_MAX)
+        if topic in self._guessed or len(topic) > TOPIC_SIZE_MAX:
+            return
+        for topic_filter in _filters_matching(topic):
+            if self._spent_bytes >= self._bytes_max:
+                return
+            if topic_filter not in self._guessed:
+                self._guessed.add(topic_filter)
+                self._spent_bytes += len(topic_filter) + GUESS_OVERHEAD_BYTES
+                yield topic_filter
 
 
 class Subscriptions:
@@ -210,3 +247,13 @@ class Subscriptions:
         packet_id, self._asked_ms = next(self._packet_ids), self._notices.now_ms()
         self._requests[packet_id] = (topic_filter, identifier)
         return packet_id
+
+
+def _filters_matching(topic: str) -> Iterator[str]:
+    """Those with the fewest `+` come first, and the topic itself behind the others that have none."""
+    levels = topic.split("/")
+    shapes = [(count, ["#"]) for count in range(len(levels) + 1)] + [(len(levels), [])]
+    for plus_count in range(len(levels) + 1):
+        for count, end in shapes:
+            for places in combinations(range(count), plus_count):
+                yield "/".join([*["+" if at in places else levels[at] for at in range(count)], *end])

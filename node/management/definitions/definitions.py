@@ -2,9 +2,12 @@
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import node
+from node.broker.metadata.machine import MetadataMachine
+from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns
+from node.broker.version import Capability
 from node.management.definitions.accounts import (
     PermissionSection,
     TopicPermissionSection,
@@ -12,6 +15,7 @@ from node.management.definitions.accounts import (
     VhostSection,
 )
 from node.management.definitions.export_notes import ignored_by_rabbitmq, refused_by_rabbitmq
+from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.passwords import WARREN_HASH_FIELD, with_hashes
 from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import (
@@ -20,8 +24,8 @@ from node.management.definitions.policies import (
     ParameterSection,
     PolicySection,
 )
+from node.management.definitions.rabbitmq_policies import quorum_compat_arguments
 from node.management.definitions.section import Entity, Section
-from node.management.definitions.source_rules import PRODUCT, keep_rules_of_source
 from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
 from node.management.definitions.warnings import find_warnings
 from node.management.interfaces import Caller
@@ -36,6 +40,8 @@ FOREIGN_HASHES_TEXT = (
 )
 DELETE_PROTECTION_KEY = "protected_from_deletion"
 """In the metadata of a vhost. Warren keeps it as a global parameter, so that definitions include it."""
+
+PRODUCT: Final = "Warren"
 
 
 class Definitions:
@@ -189,3 +195,61 @@ def _prepend(definitions: dict[str, Any], section: str, first: list[Entity]) -> 
     entities = definitions.get(section) or []
     if isinstance(entities, list):
         definitions[section] = first + entities
+
+
+async def keep_rules_of_source(
+    metadata: MetadataMachine, definitions: Mapping[str, Any], vhost: str | None
+) -> None:
+    """Makes the queues of an import act as they did in the broker and the release that exported them.
+
+    Changes the list of queues in place. Malformed parts stay, for the plan to reject.
+    """
+    queues, policies = definitions.get("queues"), definitions.get("policies")
+    if not isinstance(queues, list):
+        return
+    if definitions.get("product_name") != PRODUCT:
+        # A rolling upgrade must not stop an import that release 1.0 takes. A new cluster has its version in a moment.
+        is_upgrading = Capability.DEFINITIONS <= metadata.version < Capability.QUORUM_RULES
+        if not is_upgrading and (rules := quorum_compat_arguments(definitions.get("rabbitmq_version"))):
+            queues[:] = await map_cooperatively(
+                partial(_with_quorum_arguments, metadata, vhost, rules), queues
+            )
+    elif str(definitions.get("product_version")).startswith(("0.", "1.0.")):
+        is_implied = isinstance(policies, list) and any(
+            await map_cooperatively(_has_unlimited_returns, policies)
+        )
+        queues[:] = await map_cooperatively(partial(_as_before_1_1, is_implied=is_implied), queues)
+
+
+def _with_quorum_arguments(
+    metadata: MetadataMachine, vhost: str | None, rules: Mapping[str, Any], queue: Any
+) -> Any:
+    """As live arguments, which a client need not declare. A queue that is there already stays as it is."""
+    arguments = _get_table(queue, "arguments")
+    if arguments.get("x-queue-type") != "quorum" or ONLINE_ARGUMENTS_FIELD in queue:
+        return queue
+    if metadata.topology.queue(vhost or str(queue.get("vhost")), str(queue.get("name"))) is not None:
+        return queue
+    return queue | {
+        ONLINE_ARGUMENTS_FIELD: {name: value for name, value in rules.items() if name not in arguments}
+    }
+
+
+def _has_unlimited_returns(policy: Any) -> bool:
+    return implies_unlimited_returns(
+        {f"x-{key}": value for key, value in _get_table(policy, "definition").items()}
+    )
+
+
+def _as_before_1_1(queue: Any, *, is_implied: bool) -> Any:
+    """`is_implied`: a policy of the file would give new queues unlimited returns."""
+    arguments = _get_table(queue, "arguments")
+    matters = (
+        is_implied or implies_unlimited_returns(arguments) or not DORMANT_IN_OLD_QUEUES.isdisjoint(arguments)
+    )
+    return {BEFORE_1_1_FIELD: True} | queue if matters and isinstance(queue, dict) else queue
+
+
+def _get_table(entity: Any, key: str) -> dict[str, Any]:
+    table = entity.get(key) if isinstance(entity, dict) else None
+    return table if isinstance(table, dict) else {}

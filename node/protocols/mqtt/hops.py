@@ -1,4 +1,4 @@
-"""The user property in which MQTT bridges record their hops; see node/links/mqtt/rings.py.
+"""The user property in which MQTT bridges record their hops; see node/links/mqtt/topics.py.
 
 It is for bridges alone. An application that never gets it cannot copy it into a message that it publishes on purpose.
 """

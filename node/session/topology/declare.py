@@ -4,7 +4,9 @@ The metadata is the desired state, and the shards are reconciled with it. The me
 declaration (node/broker/metadata/declare_checks.py), and it is answered when that group has it. The first node that
 uses the queue creates it in its group, just before the command that uses it. A deletion goes to the group of
 the queue first, because only that group knows whether the queue is empty or in use. A declaration or binding that
-changes nothing mostly needs no command (repeats.py).
+changes nothing mostly needs no command, and many clients repeat theirs with each connection. The local metadata
+answers it, if the lease proves that it is current and that all nodes know the entity. Whatever is not found there goes
+to the metadata group, which also words every refusal.
 
 Every node keeps the whole topology in memory. So what is new is charged to the memory guard first.
 """
@@ -14,7 +16,7 @@ from functools import partial
 from typing import Any, Concatenate
 
 from cluster.types import METADATA_GROUP, transient_group_of
-from node.broker.argument_tables import encode_table
+from node.broker.argument_tables import decode_table, encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
@@ -23,10 +25,12 @@ from node.broker.metadata.audit.commands import (
     delete_ended_queue,
     detail_prefix,
 )
+from node.broker.metadata.declare_checks import check_limits_have_key, check_same_exchange, check_same_queue
 from node.broker.metadata.effects import QueueDeclared
-from node.broker.metadata.records import BindingRecord, QueueRecord
+from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
 from node.broker.queues import commands
+from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
 from node.session.access.access_control import (
@@ -39,10 +43,11 @@ from node.session.access.forwarding import Target, dead_letter_target, forwardin
 from node.session.access.remote_checks import decided
 from node.session.access.waiting_routes import check_new_topic_exchange
 from node.session.audited_change import AuditedChange
+from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script, Task
-from node.session.topology import direct_reply, new_arguments, repeats
+from node.session.topology import direct_reply
 from node.session.topology.lookup import (
     await_metadata,
     await_move,
@@ -57,6 +62,8 @@ SERVER_NAME_PREFIX = "amq.gen-"
 Command = Callable[[int], commands.Parts]
 RemovalScript = Generator[None, Any, int | Rejection]
 """Returns how many messages have gone."""
+
+VERSION_WAIT_MS_MAX = 5_000
 
 
 def declare_exchange(
@@ -81,7 +88,7 @@ def declare_exchange(
             script, (alternate, None), partial(_has_alternate, script, name, alternate)
         )
     flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
-    if repeats.has_exchange(session, name, kind, arguments, **flags):
+    if _has_exchange(session, name, kind, arguments, **flags):
         return
     existing = session.node.metadata.topology.exchange(session.vhost, name)
     if kind == "topic" and (existing is None or existing.type != kind):  # another type may just be going
@@ -132,7 +139,7 @@ def declare_queue(
     yield from require_access(script, "configure", "queue", name)
     yield from _check_dead_letter_access(script, name, arguments)
     flags = {"durable": durable, "exclusive": exclusive, "auto_delete": auto_delete}
-    record = repeats.find_equivalent_queue(session, name, arguments, **flags)
+    record = _find_equivalent_queue(session, name, arguments, **flags)
     if record is not None and (state := (yield from renew_queue(script, record))) is not None:
         session.context.counters.churn.queue_declared += 1
         return record.name, state
@@ -150,7 +157,7 @@ def declare_queue(
         if arguments and (
             not DORMANT_IN_OLD_QUEUES.isdisjoint(arguments) or implies_unlimited_returns(arguments)
         ):
-            yield from new_arguments.prepare(script, name, arguments, group)
+            yield from _prepare_new_arguments(script, name, arguments, group)
         declared: QueueDeclared = yield from _change_metadata(
             script,
             changes.declare_queue,
@@ -281,7 +288,7 @@ def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     yield from check_binding_access(script, binding)
     check_event_binding(session, source)
     key = (to_exchange, destination, routing_key, encode_table(arguments))
-    if repeats.has_binding(session, source, key):
+    if _has_binding(session, source, key):
         return
     exists = partial(session.node.metadata.topology.has_binding, vhost, source, key)
     if to_exchange:
@@ -404,3 +411,95 @@ def _change_metadata(
     if isinstance(value, AmqpError):
         raise value
     return value
+
+
+def _has_exchange(
+    session: ClientSession,
+    name: str,
+    kind: str,
+    arguments: Table,
+    *,
+    durable: bool,
+    auto_delete: bool,
+    internal: bool,
+) -> bool:
+    """An auto-delete exchange can end by a change that nobody is answered for, so the lease does not prove it."""
+    record = session.node.metadata.topology.exchange(session.vhost, name)
+    if (
+        record is None or not record.uid
+    ):  # a predeclared one has no uid by which to tell that all nodes have it
+        return False
+    if auto_delete or not session.node.lease_proves(record.uid):
+        return False
+    try:
+        table = decode_table(encode_table(arguments))
+        requested = ExchangeRecord(0, session.vhost, name, kind, durable, auto_delete, internal, table)
+        check_same_exchange(record, requested)
+    except AmqpError:
+        return False
+    return True
+
+
+def _find_equivalent_queue(
+    session: ClientSession, name: str, arguments: Table, *, durable: bool, exclusive: bool, auto_delete: bool
+) -> QueueRecord | None:
+    """A deletion cancels consumers before the metadata has it. If they declare at once, that must come behind it."""
+    node = session.node
+    record = node.metadata.topology.queue(session.vhost, name)
+    if record is None or name.startswith(RESERVED_PREFIX):
+        return None
+    if not (session.context.queue_creator.is_created(record) and node.lease_proves(record.uid)):
+        return None
+    try:
+        check_same_queue(
+            record,
+            decode_table(encode_table(arguments)),
+            durable=durable,
+            auto_delete=auto_delete,
+            owner=Owner(node.node_id, session.id) if exclusive else None,
+            version=node.metadata.version,
+        )
+    except AmqpError:
+        return None
+    return record
+
+
+def _has_binding(session: ClientSession, source: str, key: tuple[bool, str, str, bytes]) -> bool:
+    """`key` is as in `Topology.bindings_from`."""
+    node = session.node
+    binding = node.metadata.topology.bindings_from(session.vhost, source).get(key)
+    if binding is None:
+        return False
+    record = binding.destination.record
+    is_locked = isinstance(record, QueueRecord) and record.owner not in (None, (node.node_id, session.id))
+    return not is_locked and node.lease_proves(binding.uid)
+
+
+def _prepare_new_arguments(script: Sequencer[Any], name: str, arguments: Table, group: int) -> Script:
+    """What a declaration needs beyond the metadata's checks, if it has one of `DORMANT_IN_OLD_QUEUES`.
+
+    Raises 406 for a new queue with a key limit, if neither an argument nor a policy gives it a key.
+    """
+    node, vhost = script.session.node, script.session.vhost
+    yield from await_metadata(script)
+    if node.metadata.topology.queue(vhost, name) is not None:
+        return
+    yield from _await_version(script, group)
+    record = node.metadata.topology.preview_queue_record(vhost, name, encode_table(arguments))
+    if record is not None and node.has_version(METADATA_GROUP, Capability.FAIR_QUEUES):
+        check_limits_have_key(record, arguments)
+
+
+def _await_version(script: Sequencer[Any], group: int) -> Script:
+    """A new cluster or shard has the first version for a few ticks, in which a queue would count as an old one.
+
+    A rolling upgrade is not waited for. No signal tells of a new version.
+    """
+    node = script.session.node
+    ends_ms = node.now_ms() + VERSION_WAIT_MS_MAX
+    while node.now_ms() < ends_ms and (
+        not node.has_version(METADATA_GROUP, Capability.POLICIES)
+        or node.has_version(METADATA_GROUP, Capability.DORMANT_ARGUMENTS)
+        != node.has_version(group, Capability.DORMANT_ARGUMENTS)
+    ):
+        yield from script.next_tick()

@@ -10,7 +10,7 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit import outboxes, trail
-from node.broker.metadata.audit.redaction import HIDDEN, VALUE_SIZE_MAX, VALUES_MAX, redacted
+from node.broker.metadata.audit.facts import HIDDEN, VALUE_SIZE_MAX, VALUES_MAX, redacted
 from node.broker.metadata.audit.sections import OTHER_USERS, SECTIONS_MAX, Tier
 from node.broker.metadata.audit.trail import WINDOW_MS
 from node.broker.metadata.audit.wording import sentence

@@ -5,7 +5,7 @@ import pytest
 from node.broker.metadata import changes
 from node.links.interfaces import State
 from node.links.manager import LinkManager, ManagerOptions
-from node.links.mqtt import strays
+from node.links.mqtt import subscriptions
 from node.management.links import LinkChanges
 from node.management.view.node import NodeView
 from tests.links.mqtt.sites import Puppet, Sites, change, kept_filters, numbers, topic
@@ -72,14 +72,14 @@ def test_a_stray_message_removes_no_filter_of_the_bridge():
 
 
 def test_the_guesses_are_bounded_if_a_filter_cannot_be_removed():
-    guesser, deep = strays.FilterGuesser(), "/x" * 100
+    guesser, deep = subscriptions.FilterGuesser(), "/x" * 100
     rounds = [
         sum(
             len(each)
             for at in range(3)
-            for each in guesser.guess(f"{number}/{at}{deep}", number * strays.ROUND_MS)
+            for each in guesser.guess(f"{number}/{at}{deep}", number * subscriptions.ROUND_MS)
         )
         for number in range(10)
     ]
-    assert 0 < max(rounds) <= strays.ROUND_BYTES_MAX
-    assert (sum(rounds) <= strays.TOTAL_BYTES_MAX, rounds[-1]) == (True, 0)
+    assert 0 < max(rounds) <= subscriptions.ROUND_BYTES_MAX
+    assert (sum(rounds) <= subscriptions.TOTAL_BYTES_MAX, rounds[-1]) == (True, 0)

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from node.limits import MQTT_PROPERTIES_BYTES_MAX
-from node.links.mqtt import rings
+from node.links.mqtt import topics
 from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.settings import parse_bridge
 from node.protocols.mqtt.session.service import MqttService
@@ -14,7 +14,7 @@ from tests.links.mqtt.sites import Device, Puppet, Sites, topic
 from tests.links.pair import Network
 from tests.protocols.mqtt import client as wire
 
-OWN = [("user_property", ("k", "v")), ("payload_format", 1), ("correlation_data", rings.FIRST_HOP)]
+OWN = [("user_property", ("k", "v")), ("payload_format", 1), ("correlation_data", topics.FIRST_HOP)]
 STEPS_MAX = 500
 
 
@@ -85,14 +85,14 @@ def test_an_application_can_send_the_same_message_back_and_forth():
 @pytest.mark.parametrize("changed", ["topic", "payload"])
 def test_a_reply_that_copies_the_hops_is_a_new_message(changed):
     """So do the clients of other brokers, which get the property."""
-    mesh, properties, rounds = Mesh(("a", "b", topic())), OWN, rings.HOPS_MAX
+    mesh, properties, rounds = Mesh(("a", "b", topic())), OWN, topics.HOPS_MAX
     for number, (here, there) in enumerate(("ab", "ba") * rounds):
         message = (f"t/{number}", b"x") if changed == "topic" else ("t", b"%d" % number)
         mesh.publish(here, *message, properties=properties)
         properties = mesh.devices[there].messages[-1].properties
     *own, (_, (name, hops)) = properties
     assert (mesh.counts, mesh.dropped, own, name) == ([rounds, rounds], [0], OWN, "x-bridge-hops")
-    assert len(hops.split()) == 1 + (rings.HOPS_MAX if changed == "topic" else 1)
+    assert len(hops.split()) == 1 + (topics.HOPS_MAX if changed == "topic" else 1)
 
 
 @pytest.mark.parametrize("value", ["", " ", "é " * 20_000, "8cdc1683 " + "a" * 60_000, "8cdc1683 é"], ids=len)

@@ -6,7 +6,7 @@ import ssl
 
 import pytest
 
-from node.net.tls.server_name import server_name
+from node.net.tls.transport import server_name
 
 
 def hello(host: str, version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3) -> bytes:

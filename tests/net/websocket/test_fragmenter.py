@@ -6,7 +6,7 @@ import pytest
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
-from node.net.websocket.fragmenter import Fragmenter
+from node.net.websocket.transport import Fragmenter
 
 SIZES = (0, 1, 5, 125, 126, 127, 1000, 65535, 65536, 70001)
 

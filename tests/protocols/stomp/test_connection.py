@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.connection.receive_buffer import GRADUAL_RESERVE_BYTES_MAX
+from node.connection.lifecycle import GRADUAL_RESERVE_BYTES_MAX
 from node.errors import AmqpError
 from node.limits import (
     CLOSE_DRAIN_TIMEOUT_MS,

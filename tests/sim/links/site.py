@@ -11,8 +11,7 @@ from cluster.replication.turn import Turn
 from cluster.types import METADATA_GROUP
 from node.broker.queues.books_summary import BooksSummary
 from node.core import NodeCore
-from node.links.manager import LinkManager, ManagerOptions, Report
-from node.links.rows import Row
+from node.links.manager import LinkManager, ManagerOptions, Report, Row
 from node.management.interfaces import Command
 from node.session.interfaces import Abort, QueueMoved
 from tests.sim.checks.history import History, Violation

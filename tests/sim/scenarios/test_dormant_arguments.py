@@ -7,7 +7,7 @@ from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.version import NEWEST, Behaviour
-from node.session.topology.new_arguments import VERSION_WAIT_MS_MAX
+from node.session.topology.declare import VERSION_WAIT_MS_MAX
 from tests.amqp_client import ChannelGone, Received
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimCluster

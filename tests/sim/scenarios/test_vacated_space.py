@@ -5,7 +5,7 @@ import pytest
 from cluster.replication import compactor
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.moves.states import MoveStates
-from node.control import hollower, vacated_space
+from node.control import hollower
 from node.control.queue_moves import copy_sender
 from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
@@ -15,7 +15,7 @@ from tests.sim.steps import client_of, consume, declare, record_of, started, ste
 NAMES = [f"q{number}" for number in range(12)]
 BODIES = [b"%2000d" % number for number in range(5)]
 QUEUE_BYTES = sum(map(len, BODIES))
-PASS_MS = vacated_space.SERIES_GAP_MS + 6 * hollower.ROUND_INTERVAL_MS
+PASS_MS = hollower.SERIES_GAP_MS + 6 * hollower.ROUND_INTERVAL_MS
 
 
 def filled() -> tuple[SimCluster, int]:

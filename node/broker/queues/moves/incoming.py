@@ -18,13 +18,14 @@ from node.broker.queues.checkpoint.blocks import validated_block
 from node.broker.queues.checkpoint.layout import LANE_KEY, QUEUE_KEY, Rows
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import places, rows
-from node.broker.queues.moves.deferred_deletion import DeferredDeletion
 from node.broker.queues.moves.places import PlaceTable
 from node.broker.queues.state import packed
 from node.broker.queues.state.digest_log import DigestLog
 from node.broker.queues.state.runs import COUNT, Run
 from node.broker.queues.state.unique_ids import UniqueIds
 from node.broker.queues.streams.kind import STREAM_BYTES, StreamKind, stream_of
+from node.broker.queues.streams.names import NameTable
+from node.broker.queues.streams.stream import Stream
 
 PREFIX: Final = b"C"
 UNSAVED_ROWS_MAX = 4096
@@ -32,6 +33,57 @@ UNSAVED_ROWS_MAX = 4096
 _KEY: Final = struct.Struct(">cQB")
 _HEAD_SECTION, _PLACES_SECTION, _ROW_SECTION = range(3)
 _HEAD_VALUE: Final = struct.Struct(">QQQQQ")
+
+
+@dataclass(slots=True)
+class DeferredDeletion:
+    """The rows that the store still has of a copy which has ended. They can be millions, so each checkpoint takes some.
+
+    A name of an imported stream gets its own row in the checkpoint that deletes the copy's. Until then, a restart reads
+    the copy's row, unless the name has changed and so has its own already. How far that has got differs between
+    replicas.
+
+    Args:
+    key_suffixes: the keys of the rows, by their common prefixes. No list is empty.
+    stream: the one that has got the names.
+    tables: of that stream, by the prefixes of their names.
+    """
+
+    key_suffixes: dict[bytes, list[bytes]] = field(default_factory=dict)
+    stream: Stream | None = None
+    tables: dict[bytes, NameTable[Any]] = field(default_factory=dict)
+
+    def follow(self, stream: Stream, tables: dict[bytes, NameTable[Any]]) -> None:
+        self.stream, self.tables = stream, tables
+        for table in tables.values():
+            table.forgotten = []
+
+    def stop_following(self) -> None:
+        for table in self.tables.values():
+            table.forgotten = None
+        self.stream, self.tables = None, {}
+
+    def take_forgotten_name_keys(self) -> list[bytes]:
+        """The keys that cannot wait, because a restart would bring their names back."""
+        keys = []
+        for prefix, table in self.tables.items():
+            keys += [prefix + name for name in table.forgotten or ()]
+            table.forgotten = []
+        return keys
+
+    def take(self, count: int) -> list[bytes]:
+        """The next keys to delete. The stream saves their names with its next checkpoint."""
+        keys: list[bytes] = []
+        while self.key_suffixes and (left := count - len(keys)):
+            prefix, suffixes = next(iter(self.key_suffixes.items()))
+            taken, suffixes[-left:] = suffixes[-left:], []
+            keys += map(prefix.__add__, taken)
+            if table := self.tables.get(prefix):
+                for name in filter(table.__contains__, taken):
+                    table.put(name, table[name])
+            if not suffixes:
+                del self.key_suffixes[prefix]
+        return keys
 
 
 class CopyProgress(NamedTuple):

@@ -1,5 +1,8 @@
 """Joins the MQTT state, its commands and its rows to a part of a shard."""
 
+import struct
+import zlib
+from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import ClassVar
@@ -9,12 +12,17 @@ from cluster.replication.steps import Steps
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
-from node.broker.queues.mqtt import checksums, commands, lifecycle, rows
+from node.broker.queues.mqtt import commands, lifecycle, rows
 from node.broker.queues.mqtt.handlers import HANDLERS
+from node.broker.queues.mqtt.rows import session_head
+from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
+
+FIRST_ENTITY = 1 << 61
+"""Above the uids of all queues. The entity of a session is this plus its uid."""
 
 
 class MqttPart(ShardPart):
@@ -56,7 +64,7 @@ class MqttPart(ShardPart):
         self._refresh_timers_and_flags(0)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        return checksums.checksums(self.state, start, size)
+        return _checksums(self.state, start, size)
 
     def fire_timers(self, now: int) -> Steps[None]:
         yield from lifecycle.fire_timers(self.state, now)
@@ -84,3 +92,34 @@ class MqttPart(ShardPart):
         self.due_ts = min(sessions.timers.next_ts, retained.timers.next_ts)
         self.has_leader_tasks = self.is_unfinished or bool(state.wills.due)
         self.is_serving = self._engine.effects.local_node in sessions.by_node
+
+
+def _checksums(state: MqttState, start: int, size: int) -> tuple[dict[int, int], int]:
+    """Checksums of the MQTT state. Each session is an entity, and one more covers the wills and retained messages.
+
+    Make checksums of at most `size` entities, from `start` on; see `StateMachine.checksums`.
+    """
+    sessions = state.sessions.by_uid
+    if not (state.last_session_uid or state.retained.count or state.retained.sources):
+        return {}, 0
+    uids = [0, *sessions]
+    first = bisect_left(uids, start - FIRST_ENTITY)
+    by_entity = {
+        FIRST_ENTITY + uid: _checksum_session(sessions[uid]) if uid else _checksum_other_state(state)
+        for uid in uids[first : first + size]
+    }
+    return by_entity, FIRST_ENTITY + uids[first + size] if first + size < len(uids) else 0
+
+
+def _checksum_session(session: Session) -> int:
+    parts = (session.will, session.received, session.released, session.pinned_qos)
+    sizes = struct.pack(">IIII", *[len(part or ()) for part in parts])
+    names = f"{session.client_id}\0{session.user}".encode("utf-8", "surrogateescape")
+    return zlib.crc32(session_head(session) + sizes + names, session.is_external)
+
+
+def _checksum_other_state(state: MqttState) -> int:
+    wills, retained = state.wills, state.retained
+    numbers = [state.last_session_uid, wills.last_number, len(wills.due), len(wills.waiters), retained.digest]
+    numbers += [number for source in sorted(retained.sources.items()) for number in source]
+    return zlib.crc32(struct.pack(f">{len(numbers)}Q", *numbers))

@@ -1,22 +1,36 @@
 """The session of one STOMP connection: its login, its stats and its end."""
 
 from functools import partial
-from typing import Any
+from typing import Any, assert_never
 
+from node.broker.queues import commands
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed
 from node.protocols.stomp.connection.connection import Connection
-from node.protocols.stomp.connection.events import Connect
+from node.protocols.stomp.connection.events import (
+    Abort,
+    AwaitSettled,
+    ChargeTransaction,
+    Commit,
+    Connect,
+    Disconnect,
+    FrameAction,
+    OpenTempQueue,
+    Subscribe,
+    Unsubscribe,
+)
 from node.protocols.stomp.connection.requests import SessionNaming
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.session.channel import StompChannel
 from node.protocols.stomp.session.destinations import resolve
-from node.protocols.stomp.session.dispatch import start
+from node.protocols.stomp.session.subscribing import open_temp_queue, subscribe, unsubscribe
 from node.protocols.stomp.wire.errors import StompError
 from node.session.access import login
 from node.session.access.access_control import vhost_error
 from node.session.channels.channel import ClientChannel
+from node.session.channels.commit import commit
 from node.session.channels.session import SessionWithChannels
+from node.session.channels.transaction import Transaction
 from node.session.clients.client import Handshake
 from node.session.context import SessionContext
 from node.session.flow_control import charges
@@ -109,7 +123,7 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
             self.core,
             self.core.accept(names),
             prefetch=self._options.prefetch,
-            start=start,
+            start=_start_step,
             leave=self._leave_in_order,
             on_end=self.channel_closed,
         )
@@ -125,3 +139,56 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
 
     def _forget_channel(self, channel: ClientChannel) -> None:
         """STOMP's one channel counts for no limit."""
+
+
+def _start_step(channel: StompChannel, step: FrameAction) -> None:
+    """Executes the steps of a connection, each when all before it have taken effect."""
+    match step.action:
+        case AmqpError() as error:
+            channel.fail(error)
+        case Disconnect():
+            channel.leave()
+        case AwaitSettled(deliveries):
+            group = channel.holders[deliveries[0][0]].group  # one frame concerns one subscription
+            channel.session.requests.run(_await_settled, channel, step, group, session=channel.session)
+        case action:
+            channel.run(_execute(channel, step, action))
+
+
+def _execute(
+    channel: StompChannel,
+    step: FrameAction,
+    action: Subscribe | Unsubscribe | OpenTempQueue | ChargeTransaction | Commit | Abort,
+) -> Script:
+    transactions = channel.transactions
+    match action:
+        case Subscribe(frame):
+            yield from subscribe(channel, frame)
+        case Unsubscribe(frame):
+            yield from unsubscribe(channel, frame)
+        case OpenTempQueue(destination, queue):
+            yield from open_temp_queue(channel, destination, queue)
+        case ChargeTransaction(name, size_bytes):
+            if name not in transactions:
+                transactions[name] = Transaction(channel.session, channel.session.fail)
+            transactions[name].keep([], size_bytes)
+            transactions[name].check()
+        case Commit(name, settled):
+            transactions[name].settled[channel] = settled  # `ChargeTransaction` has charged them
+            yield from commit(channel, transactions[name])
+            del transactions[name]
+        case Abort(name):
+            transactions.pop(name).clear()
+        case _:
+            assert_never(action)
+    channel.done(step)
+
+
+def _await_settled(task: Task, channel: StompChannel, step: FrameAction, group: int) -> Script:
+    """It runs beside the later frames, so a receipt on each ACK does not cost a round each."""
+    channel.in_flight += 1
+    channel.session.context.consumers.submit_settlements(group)
+    channel.session.node.submit(group, commands.sync_point(task.request(group)))
+    yield
+    channel.done(step)
+    channel.answer_received()

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping
+from enum import Enum, auto
 from typing import Any, Final
 
 from node.connection.lifecycle import (
@@ -24,12 +25,16 @@ from node.errors import (
     PreconditionFailed,
     ResourceError,
 )
-from node.limits import ERROR_CLOSE_DELAY_MS, INITIAL_FRAME_MAX_BYTES, NAME_BYTES_MAX, STREAM_FRAME_BYTES_MAX
+from node.limits import (
+    ERROR_CLOSE_DELAY_MS,
+    INITIAL_FRAME_MAX_BYTES,
+    NAME_BYTES_MAX,
+    STREAM_FRAME_BYTES_MAX,
+    STREAM_FRAME_BYTES_MIN,
+)
 from node.message.channel_events import ChannelEvent
-from node.protocols.stream.connection import handshake
 from node.protocols.stream.connection.events import RenewLogin
 from node.protocols.stream.connection.handle import SharedConnectionState
-from node.protocols.stream.connection.handshake import TRANSITIONS, HandshakeState
 from node.protocols.stream.connection.publisher import Publisher
 from node.protocols.stream.connection.subscription import SUBSCRIPTION_ID_COUNT, Subscription
 from node.protocols.stream.connection.unpacking import Steps, Unpacker
@@ -51,6 +56,35 @@ ConnectionEvent = (
 """A `Publisher` or `Subscription` is a new one. Its later events are those of a channel."""
 Event = ConnectionEvent | ChannelEvent
 Events = EventsOf[Event]
+
+PLAIN, EXTERNAL = "PLAIN", "EXTERNAL"
+
+
+class HandshakeState(Enum):
+    """What the client must send next. It may skip the first two."""
+
+    PROPERTIES = auto()
+    MECHANISMS = auto()
+    CREDENTIALS = auto()
+    TUNE = auto()
+    OPEN = auto()
+    DONE = auto()
+
+
+TRANSITIONS: Final[dict[HandshakeState, dict[type, HandshakeState]]] = {
+    HandshakeState.PROPERTIES: {
+        requests.PeerProperties: HandshakeState.MECHANISMS,
+        requests.SaslHandshake: HandshakeState.CREDENTIALS,
+        requests.SaslAuthenticate: HandshakeState.TUNE,
+    },
+    HandshakeState.MECHANISMS: {
+        requests.SaslHandshake: HandshakeState.CREDENTIALS,
+        requests.SaslAuthenticate: HandshakeState.TUNE,
+    },
+    HandshakeState.CREDENTIALS: {requests.SaslAuthenticate: HandshakeState.TUNE},
+    HandshakeState.TUNE: {requests.Tune: HandshakeState.OPEN},
+    HandshakeState.OPEN: {requests.Open: HandshakeState.DONE},
+}
 
 
 class Connection(ProtocolConnection[Event]):
@@ -142,15 +176,15 @@ class Connection(ProtocolConnection[Event]):
                 self.client_properties = request.properties
                 self.answer(request, Code.OK, self._options.server_properties)
             case requests.SaslHandshake():
-                self.answer(request, Code.OK, handshake.mechanisms(self._options, self.certified_user))
+                self.answer(request, Code.OK, mechanisms(self._options, self.certified_user))
             case requests.SaslAuthenticate():
                 self._pending_request = request._replace(response=b"")
-                login = handshake.login_of(request, self._options, self.certified_user)
+                login = login_of(request, self._options, self.certified_user)
                 self.mechanism = login.mechanism
                 self._enter(LOGGING_IN)
                 events.append(login)
             case requests.Tune():
-                self._shared.frame_max = handshake.agreed_frame_max(request, self._options)
+                self._shared.frame_max = agreed_frame_max(request, self._options)
                 self.heartbeat_s = request.heartbeat_s
                 self._heartbeats.begin(1000 * self.heartbeat_s, self.now_ms, send_ms=1000 * self.heartbeat_s)
             case requests.Open():
@@ -331,7 +365,7 @@ class Connection(ProtocolConnection[Event]):
         try:
             if request.mechanism != self.mechanism:
                 raise StreamError(Code.SASL_CANNOT_CHANGE_MECHANISM, "a new token comes by another mechanism")
-            login = handshake.login_of(request, self._options, self.certified_user)
+            login = login_of(request, self._options, self.certified_user)
         except StreamError as error:
             self.answer(request, error.code)
             raise
@@ -411,3 +445,27 @@ def _refusal_code(request: object, error: AmqpError | None) -> Code:
     if not isinstance(error, AccessRefused | NotAllowed):
         return code_of(error)
     return Code.VHOST_ACCESS_FAILURE if isinstance(request, requests.Open) else Code.AUTHENTICATION_FAILURE
+
+
+def mechanisms(options: StreamOptions, certified_user: str | None) -> list[str]:
+    offered = {PLAIN: options.takes_passwords, EXTERNAL: options.logs_in_by_certificate and certified_user}
+    return [name for name, is_offered in offered.items() if is_offered]
+
+
+def login_of(request: requests.SaslAuthenticate, options: StreamOptions, certified_user: str | None) -> Login:
+    """Raises StreamError, whose text has nothing of the response."""
+    if request.mechanism not in mechanisms(options, certified_user):
+        text = f"the SASL mechanism {request.mechanism[:64]!r} is not offered"
+        raise StreamError(Code.SASL_MECHANISM_NOT_SUPPORTED, text)
+    if request.mechanism == EXTERNAL:
+        return Login(EXTERNAL, certified_user or "", "")
+    try:
+        _, user, password = request.response.decode().split("\0")
+    except ValueError:
+        raise StreamError(Code.SASL_ERROR, "the response to PLAIN is malformed") from None
+    return Login(PLAIN, user, password)
+
+
+def agreed_frame_max(tune: requests.Tune, options: StreamOptions) -> int:
+    """A client that names no limit, or a higher one, gets what was offered."""
+    return min(max(tune.frame_max or options.frame_max, STREAM_FRAME_BYTES_MIN), options.frame_max)
