@@ -13,7 +13,6 @@ from typing import NamedTuple, TypeVar
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.multiraft.host import Host, HostOptions
-from cluster.recovery.participant import Survivor
 from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
@@ -119,11 +118,8 @@ class NodeCore:
         self._faults = self.frontend.context.faults
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
-            self.host.messenger,
-            self.host.replicas,
-            self.host.clock,
+            self.host,
             frames,
-            read=self.host.directory.entry_nowait,
             on_records=self.frontend.on_records_fetched,
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
@@ -141,10 +137,8 @@ class NodeCore:
         self._forwarded_requests: dict[int, deque[tuple[int, list[int]]]] = {}
 
     def _open_control(self, store: LogStore, disk: DiskGauges, *, moves_queues: bool) -> None:
-        host, frontend, detector = self.host, self.frontend, self.host.health.detector
-        self.memory_reports = reports = MemoryReports(
-            detector, host.messenger, host.groups[METADATA_GROUP], frontend, host.windows
-        )
+        host, frontend = self.host, self.frontend
+        self.memory_reports = reports = MemoryReports(host, frontend)
         self.loops = ControlLoops(
             host,
             frontend,
@@ -156,15 +150,6 @@ class NodeCore:
             moves_queues=moves_queues,
         )
         self.standby_reports = StandbyReports(frontend.context)
-        self.survivor = Survivor(
-            host.membership,
-            host.replicas,
-            host.gateways,
-            host.transients.own,
-            detector,
-            host.upgrade,
-            host.adopt_roster,
-        )
 
     def service(self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))

@@ -95,7 +95,7 @@ class HostOptions:
 
 
 class Host:
-    """Builds the parts, and hands each input to them in the right order. Control loops get parts, not the host.
+    """Builds the parts, and hands each input to them in the right order. Its own loops get parts, not the host.
 
     `groups` and `handles` are those of `replicas`. `is_idle_tick`: the last tick only moved the clock (idle_mode.py).
     """

@@ -16,7 +16,8 @@ from collections.abc import Collection, Generator, Sequence
 from typing import TypeAlias
 
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery.participant import RecoveryStep, RepairCommands, Reply, Survivor
+from cluster.multiraft.host import Host
+from cluster.recovery.participant import RecoveryStep, RepairCommands, Reply
 from cluster.recovery.plan import GroupRestart, Plan, Report, make_plan
 from cluster.recovery.survey import Loss, ReplicaReport
 from cluster.roster import Roster
@@ -28,7 +29,7 @@ Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
 PLAN_OUTDATED_TEXT = "the cluster has changed since the plan was shown: run the command again"
 
 
-def survey(survivor: Survivor, names: Collection[str], paused: Sequence[GroupRestart] = ()) -> Procedure:
+def survey(survivor: Host, names: Collection[str], paused: Sequence[GroupRestart] = ()) -> Procedure:
     """Make the plan, once all nodes that answer have the same roster. Without `paused`, no replica changes."""
     pause = [restart.group for restart in paused]
     create = [(restart.group, restart.source) for restart in paused if restart.loss is Loss.ALL]
@@ -57,7 +58,7 @@ def _check_coordinator(node: int, plan: Plan, reports: dict[int, Report]) -> Non
         )
 
 
-def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: RepairCommands) -> Procedure:
+def recover(survivor: Host, names: Collection[str], plan_id: str, repairs: RepairCommands) -> Procedure:
     """Carry out the plan with this id. It returns when all groups are restarted, which is before they serve."""
     plan = yield from survey(survivor, names)
     if plan.id != plan_id:
@@ -91,9 +92,7 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
     return plan
 
 
-def _submit_repairs(
-    survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: RepairCommands
-) -> None:
+def _submit_repairs(survivor: Host, positions: dict[int, tuple[int, int]], repairs: RepairCommands) -> None:
     """Submit the repairs of these groups, by epoch and position in the pipeline, and drop those that are applied."""
     for gid, (epoch, position) in list(positions.items()):
         pipeline = survivor.replicas.handles[gid].pipeline

@@ -2,13 +2,9 @@
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
-from typing import Any, NamedTuple
+from typing import Any
 
-from cluster.membership.failure_detector import FailureDetector
-from cluster.membership.manager import MembershipManager
-from cluster.membership.upgrade import Upgrade
-from cluster.multiraft.gateways import Gateways
-from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.host import Host
 from cluster.raft import forced
 from cluster.recovery.plan import GroupRestart
 from cluster.recovery.survey import Loss, ReplicaReport, describe
@@ -16,7 +12,6 @@ from cluster.replication import version
 from cluster.replication.group import Group
 from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.rollback import DATA_LOSS_FLAG, ORIGIN
-from cluster.replication.transient_group import TransientGroup
 from cluster.roster import Roster
 from cluster.types import EntryKind, Query
 
@@ -49,19 +44,7 @@ class RecoveryStep(Query, about="recovery step"):
     keepers: Sequence[tuple[int, Collection[int]]] = ()
 
 
-class Survivor(NamedTuple):
-    """What a recovery reads and changes on a node."""
-
-    membership: MembershipManager
-    replicas: ReplicaSet
-    gateways: Gateways
-    transient: TransientGroup
-    detector: FailureDetector
-    upgrade: Upgrade
-    adopt_roster: Callable[[Roster], None]
-
-
-def run_step(survivor: Survivor, step: RecoveryStep, repairs: RepairCommands) -> Reply:
+def run_step(survivor: Host, step: RecoveryStep, repairs: RepairCommands) -> Reply:
     """The reply has the roster as it was before this step. So a roster in a reply is stored already."""
     known, roster = survivor.membership.roster, Roster.decode(step.roster.encode())
     survivor.adopt_roster(roster)
@@ -78,12 +61,12 @@ def run_step(survivor: Survivor, step: RecoveryStep, repairs: RepairCommands) ->
             survivor.replicas.create(gid)
     _pause(survivor, step.pause)
     if step.pause:
-        survivor.transient.submit((repairs(survivor.transient.id),))
+        survivor.transients.own.submit((repairs(survivor.transients.own.id),))
     groups = [survivor.replicas.groups.get(gid) for gid in survivor.replicas.handles]
     return {
         "node": survivor.membership.node,
         "roster": known.encode().decode(),
-        "contacts": list(survivor.detector.contacts),
+        "contacts": list(survivor.health.detector.contacts),
         "replicas": [group and _describe(group, survivor.membership.roster).encode() for group in groups],
     }
 
@@ -95,7 +78,7 @@ def _describe(group: Group, roster: Roster) -> ReplicaReport:
     return replica
 
 
-def _pause(survivor: Survivor, gids: Collection[int]) -> None:
+def _pause(survivor: Host, gids: Collection[int]) -> None:
     """A gateway may have seen entries and terms that go now. No leader can show it others before the restart."""
     survivor.gateways.reset(gids)
     for gid in gids:
@@ -104,9 +87,7 @@ def _pause(survivor: Survivor, gids: Collection[int]) -> None:
             group.touch()
 
 
-def _force_restart(
-    survivor: Survivor, restart: GroupRestart, members: Collection[int], commands: bytes
-) -> None:
+def _force_restart(survivor: Host, restart: GroupRestart, members: Collection[int], commands: bytes) -> None:
     """Does nothing if the replica has changed since the plan was made."""
     group = survivor.replicas.groups[restart.group]
     raft, roster = group.raft, survivor.membership.roster

@@ -7,12 +7,13 @@ also replaces entries that are mostly live; see `VacatedSpace`.
 """
 
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.cluster_time import TICK_MS, Clock
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import DamagedRow, GroupWrite, LogStore, ReadPending
+from cluster.multiraft.host import Host
 from cluster.replication.group import Group
 from cluster.replication.origin import BATCH_BYTES_MAX
 from cluster.replication.turn import GroupOutput
@@ -162,26 +163,19 @@ class _Replica:
 
 
 class Hollower(ControlLoop):
-    """Works on one shard in each tick. `write` is `OpenTurn.write`; the counts of bytes are for the metrics."""
+    """Works on one shard in each tick. The counts of bytes are for the metrics."""
 
     is_critical = True  # it rewrites the storage
 
     def __init__(
-        self,
-        groups: Mapping[int, Group],
-        store: LogStore,
-        clock: Clock,
-        *,
-        write: Callable[[Group, GroupOutput], None],
-        metadata: MetadataMachine,
-        free_bytes: Callable[[], int],
+        self, host: Host, store: LogStore, metadata: MetadataMachine, free_bytes: Callable[[], int]
     ) -> None:
         self._metadata = metadata
         self._free_bytes = free_bytes
-        self._groups = groups
+        self._groups = host.groups
         self._store = store
-        self._clock = clock
-        self._write = write
+        self._clock = host.clock
+        self._write = host.open.write
         self._replicas: dict[int, _Replica] = {}
         self._replicas_with_work: deque[_Replica] = deque()
         self._replicas_refreshed_ms = 0

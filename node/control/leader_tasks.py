@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from functools import partial
 
-from cluster.multiraft.directory import GroupDirectory
+from cluster.multiraft.host import Host
 from cluster.multiraft.idle_mode import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
@@ -34,23 +34,21 @@ class LeaderTaskRunner(ControlLoop):
 
     def __init__(
         self,
-        directory: GroupDirectory,
+        host: Host,
         queues: Mapping[int, QueueMachine],
         reconciler: Reconciler,
         context: SessionContext,
-        *,
-        active: Iterable[int],
         changed: Iterable[int],
     ) -> None:
-        """`active`, `changed`: the groups that had something to do in the open turn, and since the last tick."""
-        self._directory = directory
+        """`changed`: the groups that had something to do since the last tick."""
+        self._directory = host.directory
         self._queues = queues
         self._reconciler = reconciler
         self._requests = context.requests
-        self._active_groups, self._changed_groups = active, changed
+        self._active_groups, self._changed_groups = host.open.active, changed
         self._timer_due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
         self._backfilling_groups: dict[int, None] = {}  # the groups with a `backfill_pending`
-        self._backfills = Jobs(BACKFILL_JOB_KIND, context.requests, directory)
+        self._backfills = Jobs(BACKFILL_JOB_KIND, context.requests, host.directory)
         self._jobs: list[Jobs] = []
         # The groups that had tasks when they were last active.
         self._groups_with_tasks: dict[int, QueueMachine] = {}

@@ -47,24 +47,15 @@ class ControlLoops:
         queues: Mapping[int, QueueMachine],
         moves_queues: bool,
     ) -> None:
-        context, metadata, directory = frontend.context, frontend.context.node.metadata, host.directory
+        context, metadata = frontend.context, frontend.context.node.metadata
         self._host, self._frontend, self._queues = host, frontend, queues
         self.changed_groups: dict[int, object] = {}
         self.auditor = Auditor(context, host.membership, shards)
-        self.hollower = Hollower(
-            host.groups,
-            store,
-            host.clock,
-            write=host.open.write,
-            metadata=metadata,
-            free_bytes=disk.free_bytes,
-        )
+        self.hollower = Hollower(host, store, metadata, disk.free_bytes)
         self.placement = QueuePlacement(host.handles, host.membership, metadata)
         self.usage_reports = UsageReports(host, shards, disk)
-        self.reconciler = Reconciler(directory, metadata, queues, self.auditor)
-        self.leader_tasks = LeaderTaskRunner(
-            directory, queues, self.reconciler, context, active=host.open.active, changed=self.changed_groups
-        )
+        self.reconciler = Reconciler(host.directory, metadata, queues, self.auditor)
+        self.leader_tasks = LeaderTaskRunner(host, queues, self.reconciler, context, self.changed_groups)
         self.name_eviction = NameEviction(context, shards, self.auditor)
         self.retiring = RetirementController(frontend, host.handles)
         self._quotas = StorageQuotas(host, context, queues)

@@ -2,11 +2,9 @@
 
 from collections.abc import Callable
 
-from cluster.membership.failure_detector import FailureDetector
-from cluster.multiraft.send_windows import SendWindows
+from cluster.multiraft.host import Host
 from cluster.replication.envelope import MemoryReport
-from cluster.replication.group import Group
-from cluster.replication.messenger import Messenger
+from cluster.types import METADATA_GROUP
 from node.broker.version import Capability
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.frontend import Frontend
@@ -15,22 +13,15 @@ from node.session.frontend import Frontend
 class MemoryReports:
     """A peer of an older release reports nothing. It is taken to have as much room as this node."""
 
-    def __init__(
-        self,
-        detector: FailureDetector,
-        messenger: Messenger,
-        metadata: Group,
-        frontend: Frontend,
-        windows: SendWindows,
-    ) -> None:
-        self._windows = windows
-        self._metadata = metadata
-        self._detector = detector
-        self._messenger = messenger
+    def __init__(self, host: Host, frontend: Frontend) -> None:
+        self._windows = host.windows
+        self._metadata = host.groups[METADATA_GROUP]
+        self._detector = host.health.detector
+        self._messenger = host.messenger
         self._frontend = frontend
         self._headroom_by_node: dict[int, Room] = {}
         self.cache_limits: list[Callable[[int], None]] = []  # they resize the caches outside the core
-        messenger.on(MemoryReport, self._receive)
+        host.messenger.on(MemoryReport, self._receive)
 
     def report(
         self, free_bytes: int, reserve_bytes: int, input_bytes: int = UNMEASURED_ROOM.free_bytes

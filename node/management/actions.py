@@ -34,15 +34,15 @@ class NodeActions:
         self.read_tap: Final = core.frontend.context.taps.read
         self.report_fault: Final = partial(core.frontend.context.faults.report, REQUEST)
         self.note_standby_instants: Final = core.standby_reports.note
-        self.plan_recovery: Final = partial(coordinator.survey, core.survivor)
-        self.recover: Final = partial(coordinator.recover, core.survivor, repairs=repairs)
+        self.plan_recovery: Final = partial(coordinator.survey, core.host)
+        self.recover: Final = partial(coordinator.recover, core.host, repairs=repairs)
 
     def close_connection(self, conn: int, reason: str) -> None:
         self._core.frontend.close(conn, reason)
         self._wake()
 
     def take_recovery_step(self, step: participant.RecoveryStep) -> participant.Reply:
-        reply = participant.run_step(self._core.survivor, step, repairs)
+        reply = participant.run_step(self._core.host, step, repairs)
         self._wake()
         return reply
 

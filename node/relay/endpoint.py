@@ -10,12 +10,9 @@ from contextlib import suppress
 from itertools import islice
 
 from cluster.backoff import Backoff
-from cluster.cluster_time import Clock
 from cluster.interfaces import ReadPending, RepairPending
-from cluster.multiraft.replica_set import ReplicaSet
+from cluster.multiraft.host import Host
 from cluster.replication.envelope import PeerProtocolError, RecordsReply, RecordsRequest
-from cluster.replication.messenger import Messenger
-from cluster.replication.relay import ReadEntry
 from node.broker.effects import PartlyLost, Slice
 from node.limits import NEVER_MS
 from node.relay import payload
@@ -44,19 +41,16 @@ class RelayEndpoint:
 
     def __init__(
         self,
-        messenger: Messenger,
-        replicas: ReplicaSet,
-        clock: Clock,
+        host: Host,
         frames: FrameCodec,
         *,
-        read: ReadEntry,
         on_records: Callable[[], None],
         budget_bytes: Callable[[], int],
     ) -> None:
-        self._messenger = messenger
-        self._replicas = replicas
-        self._clock = clock
-        self._read = read
+        self._messenger = host.messenger
+        self._replicas = host.replicas
+        self._clock = host.clock
+        self._read = host.directory.entry_nowait
         self._on_records = on_records
         self._budget_bytes = budget_bytes
         self._answered_bytes = 0  # since the last tick
@@ -65,8 +59,8 @@ class RelayEndpoint:
         self._unsent_answers: set[_RequestKey] = set()  # their large answers may not have left yet
         self.frames, self.cache = frames, frames.cache
         self.fetch_count = 0  # for the metrics
-        messenger.on(RecordsRequest, self._receive_request)
-        messenger.on(RecordsReply, self._receive_reply)
+        host.messenger.on(RecordsRequest, self._receive_request)
+        host.messenger.on(RecordsReply, self._receive_reply)
         # By group and first span: the leader that was asked, and when to ask again.
         self._pending_fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
         self._waiting_for_disk: dict[_RequestKey, RecordsRequest] = {}

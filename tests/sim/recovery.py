@@ -80,7 +80,7 @@ def run(
 
 
 def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
-    return run(cluster, node, coordinator.survey(cluster.cores[node].survivor, lost))
+    return run(cluster, node, coordinator.survey(cluster.cores[node].host, lost))
 
 
 def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
@@ -96,7 +96,7 @@ def carry_out(
     run(
         cluster,
         node,
-        coordinator.recover(cluster.cores[node].survivor, plan.lost, plan.id, broker.repairs),
+        coordinator.recover(cluster.cores[node].host, plan.lost, plan.id, broker.repairs),
         before,
     )
 
