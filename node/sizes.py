@@ -66,7 +66,6 @@ HOLDER_BY_MODULE: Final = {
     "node.broker.queues.mqtt": Holder.SUBSCRIBERS,
     "node.broker.queues.state.consumer_registry": Holder.CONSUMERS,
     "node.broker.queues.state.refcounts": Holder.MESSAGE_INDEX,
-    "node.broker.queues.stream_timelines": Holder.TIMELINES,
     "node.broker.queues.observer": Holder.TIMELINES,
     "node.control": Holder.OTHER,
     "node.control.queue_moves.copy_sender": Holder.COPIES,

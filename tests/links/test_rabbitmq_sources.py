@@ -13,8 +13,8 @@ from node.links.ends import Message
 from node.links.manager import ManagerOptions
 from node.links.rabbitmq.messages import EncodedMessage, stream_message
 from node.links.rabbitmq.options import NO_PREVIEW_WARNING
-from node.links.rabbitmq.previews import Previews
 from node.links.rabbitmq.receiver import Receiver
+from node.links.rabbitmq.whole_source import Previews
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, decode_header
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire import sections

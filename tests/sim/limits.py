@@ -41,7 +41,6 @@ import node.session.delivery.fanouts
 import node.session.delivery.locator
 import node.session.delivery.read_ahead
 import node.session.flow_control.consumer_lag
-import node.session.publishing.audiences
 import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
@@ -121,7 +120,7 @@ FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.delivery.fanouts, "WAITING_SLICES_MAX", (2, 256)),
     (node.session.publishing.router, "WIDE_PLAN_QUEUES_MIN", (8, 8, 256)),
     (node.session.publishing.router, "CREATIONS_PER_TURN_MAX", (8, 2_048)),
-    (node.session.publishing.audiences, "QUEUES_PER_STEP", (16, 16_384)),
+    (node.session.publishing.router, "QUEUES_PER_STEP", (16, 16_384)),
 )
 """Small ones make a few dozen queues a wide fanout."""
 

@@ -9,7 +9,7 @@ lists the entries that must be kept. The commands of each node arrive exactly on
 `apply` never raises on what a client can cause: it replies with a `Rejection`, or ignores the command.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Mapping
 from collections.abc import Set as AbstractSet
 from functools import partial
@@ -18,6 +18,7 @@ from typing import NamedTuple, TypeVar
 from cluster.replication.state_machine import ApplyContext, RelayedEffects, Row
 from cluster.replication.steps import Steps, finish
 from node.broker.effects import MessageCounts, QueueEffect, QueueFlow, QueueState, Rejection
+from node.broker.priorities import priority_of_lane
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
 from node.broker.queues.browse import (
     BrowsedRun,
@@ -45,8 +46,8 @@ from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.ordering.summary import BusyKey, OrderSummary, busy_keys, summarize_order
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.parts import PARTS
-from node.broker.queues.priority_counts import count_by_priority
 from node.broker.queues.replay.summary import HistorySummary, summarize_history
+from node.broker.queues.state import packed
 from node.broker.queues.state.books import Departure, Exit
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
@@ -54,7 +55,7 @@ from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, Run, count_of
 from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.handlers import facts_of
@@ -610,3 +611,19 @@ def _drop_all_sources(
     """The one command for all parts."""
     for part in parts:
         part.drop_sources()
+
+
+def count_by_priority(queue: Queue) -> list[tuple[int, int]]:
+    """Counts the ready messages of each priority, for the HTTP API.
+
+    Pairs of a level of x-quorum-priorities and its count. The longest lane is not read: it has the rest.
+    """
+    *others, longest = sorted(queue.in_order, key=lambda lane: lane.end - lane.head + len(lane.returned))
+    counts = Counter[int]()
+    for lane in others:
+        unpacked_count = sum(map(count_of, lane.unpacked_runs()))
+        counts[priority_of_lane(lane.priority)] += unpacked_count + sum(
+            map(packed.message_count, lane.blocks())
+        )
+    counts[priority_of_lane(longest.priority)] += queue.waiting_count - counts.total()
+    return sorted((+counts).items())

@@ -1,7 +1,9 @@
 """Reads the body of a request, within the limits of its caller and its resource, and within the node's memory."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from email.message import Message
+from email.parser import BytesHeaderParser
 from typing import Any, Final
 
 from aiohttp import StreamReader, web
@@ -17,7 +19,6 @@ from node.management.api.parsing.json_reader import (
     TooManyValues,
     read_json,
 )
-from node.management.api.parsing.multipart import uploaded_file
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.definitions.files import record_repeated_keys
@@ -34,6 +35,11 @@ STALL_CHECKS_MAX: Final = 8
 """While others wait for its memory, a body must arrive within so many checks."""
 FOUR_BYTE_CHAR_PREFIXES: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
 """How the characters that take four bytes begin. All characters of a text take as many as its widest."""
+
+FILE_FIELD: Final = "file"
+PARTS_MAX: Final = 16
+HEADERS_BYTES_MAX: Final = 8 << 10
+"""Of one part."""
 
 
 class Bodies:
@@ -168,3 +174,44 @@ async def _read(http: web.Request, bytes_max: int, bodies: Bodies, user: Tenant 
             408, "bad_request", "the body comes too slowly, so nothing was changed"
         ) from None
     return raw
+
+
+def uploaded_file(content_type: str, body: bytearray) -> bytearray:
+    """Extracts the file from a multipart form (RFC 7578), as `curl -F file=@definitions.json` sends it.
+
+    The body has already been read within its limit. aiohttp's reader does not limit the preamble or the data between
+    parts, and the `email` parser would block the event loop on a large file.
+
+    The form field `file`, or the whole body if it is not a form.
+
+    Raises:
+        ApiError: 400, the form is malformed or does not have exactly one such field.
+    """
+    header = Message()
+    header["Content-Type"] = content_type
+    boundary = header.get_boundary() if header.get_content_type() == "multipart/form-data" else None
+    delimiter = f"--{boundary}".encode(errors="replace")
+    if not boundary or delimiter not in body:
+        return body
+    files = [span for name, span in _parts(body, delimiter) if name == FILE_FIELD]
+    if len(files) != 1:
+        raise errors.bad_request(f"the form must have one field {FILE_FIELD!r}, and has {len(files)}")
+    return body[files[0]]
+
+
+def _parts(body: bytearray, delimiter: bytes) -> Iterator[tuple[object, slice]]:
+    """The name of each field, and the slice of its content."""
+    at = body.find(delimiter) + len(delimiter)
+    for _ in range(PARTS_MAX + 1):
+        if body.startswith(b"--", at):
+            return
+        end = body.find(b"\r\n" + delimiter, at)
+        blank = body.find(b"\r\n\r\n", at, min(end + 2, at + HEADERS_BYTES_MAX))
+        if end < 0 or blank < 0:
+            raise errors.bad_request(
+                "the form is cut short, its lines do not end with CRLF, or a field has too long headers"
+            )
+        headers = BytesHeaderParser().parsebytes(bytes(body[at:blank]).lstrip())
+        yield headers.get_param("name", header="Content-Disposition"), slice(blank + 4, end)
+        at = end + 2 + len(delimiter)
+    raise errors.bad_request(f"the form has more than {PARTS_MAX} fields")

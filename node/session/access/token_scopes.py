@@ -9,6 +9,7 @@ In a key, `{client_id}` stands for the id that a client has named, unless the to
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote_plus
 
@@ -17,12 +18,17 @@ from node.broker.metadata.accounts.permissions import (
     topic_access_error,
     vhost_access_error,
 )
-from node.broker.metadata.accounts.topic_levels import level_key_of
+from node.broker.metadata.accounts.topic_levels import (
+    ANY_DOT,
+    INNER_DOT,
+    escape_inner_dots,
+    forbid_adjacent_inner_dots,
+    level_key_of,
+)
 from node.broker.metadata.accounts.topic_patterns import CLIENT_ID_VARIABLE, is_client_id_literal
 from node.broker.topics.names import routing_key_of
 from node.errors import AccessRefused, NotAllowed
 from node.session.access.remote_grant import RemoteGrant
-from node.session.access.token_topics import matches_levels, may_match_longer
 
 ACTIONS: Final = ("configure", "write", "read")
 _JWT_PATTERN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
@@ -35,6 +41,23 @@ VARIABLE_CHARS_MAX: Final = 255
 
 Wildcard = tuple[str, ...]
 """The texts between the stars of a pattern. A single one is the whole name."""
+
+CACHED_PATTERNS_MAX: Final = 1024
+
+_VARIABLE_OR_LITERAL: Final = re.compile(r"\{[^{}]*\}|[^{}]+")
+
+
+class _Piece(NamedTuple):
+    """Some characters of a level key, or a variable's. Without a text it is a dot of either kind."""
+
+    text: str
+    is_variable: bool = False
+
+    @property
+    def source(self) -> str:
+        if self.is_variable:
+            return forbid_adjacent_inner_dots(re.escape(self.text))
+        return re.escape(self.text) or ANY_DOT
 
 
 def is_token(password: str) -> bool:
@@ -271,3 +294,59 @@ def matches(wildcard: Wildcard, name: str) -> bool:
             return False
         at += len(part)
     return True
+
+
+def matches_levels(template: str, client_id: str | None, level_key: str) -> bool:
+    """Reads the routing key of a token's scope by the levels of a topic.
+
+    The rules are those of stored patterns: `node.broker.metadata.accounts.topic_levels`.
+
+    `template` is a `TokenScope.key_template`.
+    """
+    return (
+        _compile(template, client_id if CLIENT_ID_VARIABLE in template else None).fullmatch(level_key)
+        is not None
+    )
+
+
+def may_match_longer(template: str, client_id: str | None, head: str) -> bool:
+    """Whether it matches a level key that has more characters after `head`."""
+    first, *rest = _parts(template, client_id)
+    choices = [choice for piece in first for choice in piece.text or [f".{INNER_DOT}"]]
+    is_start = all(character in choice for character, choice in zip(head, choices, strict=False))
+    return is_start and (bool(rest) or len(choices) > len(head))
+
+
+@lru_cache(CACHED_PATTERNS_MAX)
+def _compile(template: str, client_id: str | None) -> re.Pattern[str]:
+    """Each part has a fixed length, so its first occurrence will do, and nothing backtracks."""
+    parts = _parts(template, client_id)
+    if len(parts) == 1 and sum([piece.is_variable for piece in parts[0]]) == 1:  # it is for one key
+        parts = [[_Piece(piece.text) for piece in parts[0]]]
+    first, *rest = ["".join([piece.source for piece in part]) for part in parts]
+    inner = "".join([f"(?>.*?{part})" for part in rest[:-1]])
+    return re.compile(f"{first}{inner}.*{rest[-1]}" if rest else first, re.DOTALL)
+
+
+def _parts(template: str, client_id: str | None) -> list[list[_Piece]]:
+    """What stands between the stars."""
+    parts: list[list[_Piece]] = []
+    for part in template.split("*"):
+        pieces: list[_Piece] = []
+        for written in _VARIABLE_OR_LITERAL.findall(part):
+            if written == CLIENT_ID_VARIABLE:
+                pieces.append(
+                    _Piece(written if client_id is None else escape_inner_dots(client_id), is_variable=True)
+                )
+            elif written.startswith("{="):
+                pieces.append(_Piece(escape_inner_dots(unquote_plus(written[2:-1])), is_variable=True))
+            else:
+                *words, last = unquote_plus(written).split(".")
+                for at, word in enumerate(words, 1):
+                    is_open = bool(parts) and not (pieces or word)
+                    is_spelled_out = at < len(words) or bool(last)
+                    pieces += [_Piece(word)] if word else []
+                    pieces.append(_Piece("" if is_open or is_spelled_out else "."))
+                pieces += [_Piece(last)] if last else []
+        parts.append(pieces)
+    return parts

@@ -5,13 +5,16 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 """
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
+from hashlib import blake2s
 from typing import Any, Final
 
 from cluster.token_bucket import TokenBucket
 from cluster.types import METADATA_GROUP
+from node.broker.attempts import REPLAYED
 from node.broker.effects import Slice
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.errors import AmqpError, HardError, InternalError, NotFound
@@ -27,7 +30,7 @@ from node.message.channel_events import (
     Settle,
 )
 from node.message.content_header import DEDUP_ID_HEADER
-from node.message.identity import with_stamps
+from node.message.identity import PLACE_BYTES, with_stamps
 from node.message.published_run import PublishedRun
 from node.session.access.access_control import consume_error
 from node.session.access.readers import ReadPermission
@@ -35,7 +38,6 @@ from node.session.access.remote_checks import decided, is_decided
 from node.session.channels.events import consumer_deleted
 from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
-from node.session.channels.stamps import places_of
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
 from node.session.clients.client_events import firehose_client
@@ -580,3 +582,35 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def _drop_script(self) -> None:
         super()._drop_script()
         self._awaits_move = False
+
+
+def places_of(session: ClientSession, holder: Holder, slices: Iterable[Slice]) -> list[int]:
+    """Stamps the deliveries of messages that have an x-dedup-id; see node/message/identity.py.
+
+    A stamp names a message in one queue. So each redelivery has the same one, and a consumer that passes a message on,
+    dies and passes it on again has made a resend. A replay and each read of a stream repeat it on purpose, and get new
+    ones.
+
+    A number for each message, which no other message has in any cluster. Empty: they get no stamps.
+    """
+    queue = session.node.metadata.topology.queue(session.vhost, holder.queue)
+    if holder.options.link and queue is not None and PURPOSE_ARGUMENT in queue.arguments:
+        return []  # a federated exchange carries the publish itself on, perhaps by several paths
+    is_stream = queue is None or queue.type == "stream"
+    places: list[int] = []
+    for piece in slices:
+        if is_stream or (piece.redelivery and piece.redelivery.attempts & REPLAYED):
+            seed = session.node.random_bytes(PLACE_BYTES)
+        else:
+            cluster_id = session.context.options.cluster_id.encode(errors="replace")
+            name = b"%b %d %d %d %d" % (
+                cluster_id,
+                holder.group,
+                holder.uid,
+                piece.index,
+                piece.command_offset,
+            )
+            seed = blake2s(name, digest_size=PLACE_BYTES).digest()
+        first = int.from_bytes(seed) + piece.first_record
+        places += range(first, first + piece.count)
+    return places

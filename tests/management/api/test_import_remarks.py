@@ -10,7 +10,7 @@ import pytest
 
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.version import Behaviour
-from node.management.api.parsing.multipart import PARTS_MAX
+from node.management.api.request_body import PARTS_MAX
 from node.management.definitions.definitions import Definitions
 from tests.management.api.client import ApiDriver
 from tests.management.api.definitions import (

@@ -15,7 +15,7 @@ from node.broker.topics.subscriptions import Subscription
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring import counters
-from node.session.publishing import audiences, route_cache, router
+from node.session.publishing import route_cache, router
 from node.session.publishing.route_cache import WIDE_PLAN_QUEUES_MIN, RoutePlan, new_plan
 from node.session.publishing.router import QueuesNotReady, TopicPlans
 from tests.counting import counted
@@ -104,7 +104,7 @@ def test_a_plan_outlasts_a_deleted_queue_but_not_a_policy() -> None:
 def test_a_new_plan_takes_several_turns_and_always_ends(
     monkeypatch: pytest.MonkeyPatch, is_disturbed: bool, attempts: int
 ) -> None:
-    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 4)
+    monkeypatch.setattr(router, "QUEUES_PER_STEP", COUNT // 4)
     scene = Scene()
     for _ in range(attempts - 1):
         for _publisher in range(5):
@@ -117,7 +117,7 @@ def test_a_new_plan_takes_several_turns_and_always_ends(
 
 
 def test_the_last_step_of_a_plan_finds_who_has_come_or_gone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 4 + 2)
+    monkeypatch.setattr(router, "QUEUES_PER_STEP", COUNT // 4 + 2)
     scene = Scene()
     for attempt in range(3):
         with pytest.raises(QueuesNotReady):
@@ -129,7 +129,7 @@ def test_the_last_step_of_a_plan_finds_who_has_come_or_gone(monkeypatch: pytest.
 
 
 def test_a_whole_tick_lies_between_two_steps_of_a_plan(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 2)
+    monkeypatch.setattr(router, "QUEUES_PER_STEP", COUNT // 2)
     scene = Scene()
     client = publisher(scene.broker, queues=())
     client.publish("all", b"x", exchange="amq.topic")

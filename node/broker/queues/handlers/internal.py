@@ -1,6 +1,7 @@
 """Applies the commands that no client asks for."""
 
 from cluster.replication.state_machine import ApplyContext
+from node.broker.effects import PendingSupply
 from node.broker.queues.commands.framing import (
     U64,
     U64_PAIR,
@@ -11,8 +12,9 @@ from node.broker.queues.commands.framing import (
 )
 from node.broker.queues.commands.internal import DROPPED_RANGE_STRUCT
 from node.broker.queues.engine import Engine
-from node.broker.queues.pending import pending_supply_of
 from node.broker.queues.state.books import Exit
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
 _DROP_REASONS_BY_VALUE = {each.value: each for each in Exit if each > Exit.FORWARDED}
@@ -98,3 +100,20 @@ def announce(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: in
 
 def tick(_engine: Engine, _meta: ApplyContext, _data: bytes, _body: int, _end: int) -> None:
     """Do nothing: `Engine.begin` has already done what a tick is for."""
+
+
+def pending_supply_of(engine: Engine, key: ConsumerKey) -> PendingSupply:
+    """Whether a queue has more messages for one of its consumers. A drain of AMQP 1.0 ends when it has none."""
+    consumer, queue = engine.consumers.by_key.get(key, (None, None))
+    if consumer is None or queue is None or not _has_messages_for(consumer, queue):
+        return PendingSupply.NOTHING
+    if not (consumer.has_credit or consumer.has_read_ahead_credit):
+        return PendingSupply.HELD
+    return PendingSupply.COMING if queue.uid in engine.unfinished else queue.kind.pending
+
+
+def _has_messages_for(consumer: Consumer, queue: Queue) -> bool:
+    active = queue.consumers.active
+    is_passive = active is not None and active is not consumer and active.attached
+    is_served = consumer.attached and not (is_passive or consumer.is_standby)
+    return is_served and queue.kind.has_more_for(queue, consumer)

@@ -4,10 +4,13 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, assert_never
+from hashlib import sha256
+from typing import Any, Final, assert_never
 
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
 from node.connection.lifecycle import Login
-from node.errors import AmqpError, ResourceError
+from node.errors import AmqpError, ResourceError, ResourceLocked
 from node.message.channel_events import ChannelEvent
 from node.message.field_types import Table
 from node.protocols.amqp10.connection.connection import Connection
@@ -28,7 +31,6 @@ from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.session import REQUEUED_TEXT
 from node.protocols.amqp10.connection.transactions import Txn
-from node.protocols.amqp10.session import sole_connection
 from node.protocols.amqp10.session.addresses import MANAGEMENT_ADDRESS
 from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.consuming import ConsumingLink
@@ -43,16 +45,23 @@ from node.protocols.amqp10.session.work import SignalQueue, Work
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Target
 from node.protocols.amqp10.wire.stamps import unmapped_properties
+from node.protocols.amqp10.wire.types import Symbol
 from node.session.access import login
+from node.session.access.access_control import has_tag
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import Handshake, Row
+from node.session.clients.client import ClientSession, Handshake, Row
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 
 _LINK_CHARGE = charges.CHANNEL._replace(what="link")
+
+LOCK_PREFIX: Final = "amq.container."
+LOCK_ATTEMPTS_MAX: Final = 3
+"""Other connections may take the lock between two attempts."""
+_USER_ARGUMENT: Final = "x-user"
 
 
 @dataclass(slots=True)
@@ -146,7 +155,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel, ControlEvent]):
         yield from self.enter(task, vhost)
         if self.core.is_sole:
             peer = self.core.peer_open
-            yield from sole_connection.acquire(
+            yield from _lock_container_id(
                 task, self, peer.container_id, closes_existing=closes_existing(peer)
             )
 
@@ -254,3 +263,54 @@ class Amqp10Session(SessionWithChannels[LinkChannel, ControlEvent]):
 
     def session_rows(self) -> Iterable[Row]:
         return map(session_row, list(self.core.sessions.values()))
+
+
+def _lock_container_id(
+    task: Task, session: ClientSession, container_id: str, *, closes_existing: bool
+) -> Script:
+    """At most one connection for a container id in a vhost (OASIS, "Enforcing Connection Uniqueness").
+
+    The lock is an exclusive queue, so it ends with its connection or its node. It exists only in the metadata, where no
+    policy can let it expire. As with an MQTT client id, only its user or an administrator can take it over.
+
+    Raises the error that refuses the connection.
+    """
+    name = LOCK_PREFIX + sha256(container_id.encode("utf-8", "surrogateescape")).hexdigest()[:32]
+    declare = partial(
+        changes.declare_queue, vhost=session.vhost, name=name,
+        arguments={_USER_ARGUMENT: session.user}, session=session.id,
+        durable=False, exclusive=True, auto_delete=False, server_named=True, group=0,
+    )  # fmt: skip
+    login.charge_memory(session, charges.QUEUE)
+    for attempts_left in reversed(range(LOCK_ATTEMPTS_MAX)):
+        if session.ended:  # nothing would release the lock
+            return
+        session.has_metadata_state = True
+        answer = yield from task.ask(METADATA_GROUP, declare)
+        lock = session.node.metadata.topology.queue(session.vhost, name)
+        if not isinstance(answer, AmqpError):
+            if lock is None or lock.uid != answer.record.uid:
+                break
+            session.context.queue_watchers.add(lock.uid, partial(_close_displaced, session))
+            return
+        if not isinstance(answer, ResourceLocked):
+            raise answer
+        if lock is not None and not session.ended:
+            may_take = lock.arguments.get(_USER_ARGUMENT) == session.user or has_tag(session, "administrator")
+            if not (closes_existing and attempts_left and may_take):
+                break
+            yield from task.ask(METADATA_GROUP, changes.delete_queue, lock.uid)
+    text = "another connection has this container id: close it, or choose another id"
+    raise Amqp10Error(Condition.INVALID_FIELD, text, {"invalid-field": Symbol("container-id")})
+
+
+def _close_displaced(session: ClientSession) -> None:
+    """The lock also ends with its own connection, and with its vhost."""
+    if (
+        session.has_metadata_state
+        and not session.ended
+        and session.node.metadata.vhosts.uid_of(session.vhost)
+    ):
+        text = "another connection has taken over this container id"
+        session.log(text)
+        session.fail(Amqp10Error(Condition.RESOURCE_LOCKED, text, {"sole-connection-enforcement": True}))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.queues import stream_timelines
+from node.broker.queues import observer
 from node.broker.queues.streams import merging
 from node.protocols.amqp10.wire.sections import Message, data_body, encode_message
 from node.session.tracing.notes import TraceNote
@@ -59,7 +59,7 @@ def test_an_annotation_gives_spans_too(peer: Peer, key: str) -> None:
 def test_newest_messages_are_followed_through_a_merge(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 4_000)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
-    monkeypatch.setattr(stream_timelines, "TRACED_MESSAGES_MAX", 2)
+    monkeypatch.setattr(observer, "TRACED_MESSAGES_MAX", 2)
     notes, core = exported(peer.broker), peer.broker.cores[1]
     peer.fill()
     for number in range(1, 4):
