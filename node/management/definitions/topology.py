@@ -190,17 +190,18 @@ class QueueSection(Section):
             return Capability.DEFINITIONS
         online = entity.get(ONLINE_ARGUMENTS_FIELD, {})
         active = online if BEFORE_1_1_FIELD in entity else arguments | online
+        needs = [version_needed_for(online)]
         if (version := version_needed_for(active)) > Capability.DORMANT_ARGUMENTS:
-            return version
+            needs.append(version)
         if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
-            return Capability.DORMANT_ARGUMENTS
+            needs.append(Capability.DORMANT_ARGUMENTS)
         if arguments.get("x-order-by") == BY_GROUP_ID:
-            return Capability.GROUP_ID_KEYS
+            needs.append(Capability.GROUP_ID_KEYS)
         if arguments.get(QUEUE_TYPE_KEY) == "stream":
-            return Capability.STREAMS
+            needs.append(Capability.STREAMS)
         if arguments.get(QUEUE_TYPE_KEY) == UNDEFINED_QUEUE_TYPE or arguments.get("x-queue-version") == 1:
-            return max(Capability.EXPORTED_VALUES, version_needed_for(online))
-        return version_needed_for(online)
+            needs.append(Capability.EXPORTED_VALUES)
+        return max(needs)
 
 
 class ExchangeSection(Section):

@@ -12,9 +12,10 @@ from node.broker.events import NOT_A_DESTINATION_TEXT
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import Scope
+from node.broker.version import Behaviour
 from node.management.definitions.definitions import FOREIGN_HASHES_TEXT
 from node.management.definitions.export_notes import REFUSED_TEXT
-from node.management.definitions.topology import BindingSection
+from node.management.definitions.topology import BindingSection, QueueSection
 from tests.broker.metadata.driver import MetadataDriver
 from tests.management.api.client import ApiDriver
 from tests.management.api.definitions import ANNA, BINDING, EXCHANGE, OPERATOR, POLICY, QUEUE, SHA256
@@ -350,3 +351,10 @@ def test_import_adds_no_queue_while_memory_is_low(api: ApiDriver) -> None:
     assert (answer.status, answer.json["reason"][:13]) == (503, "low on memory")
     assert api("GET", "queues/%2F/new").status == 404
     assert api("POST", "definitions", {"policies": [POLICY]}).status == 204
+
+
+@pytest.mark.parametrize("arguments", [{"x-queue-type": "stream"}, {"x-order-by": "group-id"}])
+def test_a_queue_also_needs_the_version_of_its_live_changes(arguments: dict[str, str]) -> None:
+    section, queue = QueueSection(lambda _vhost, _name: 1), {**QUEUE, "arguments": arguments}
+    changed = {**queue, "warren_changed_arguments": {"x-stuck-after": 1_000}}
+    assert section.min_version(queue) < section.min_version(changed) == Behaviour.RELEASE_1_1
