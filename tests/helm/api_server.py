@@ -52,6 +52,10 @@ def merge(target: Json, patch: Json) -> Json:
     return result
 
 
+class _HttpServer(ThreadingHTTPServer):
+    request_queue_size = 128  # Helm connects for all objects at once, and a dropped SYN costs a second
+
+
 class ApiServer:
     """Serves on a port of its own while it is entered. `objects` maps the path of each object to it."""
 
@@ -77,7 +81,7 @@ class ApiServer:
 
         for method in ("GET", "POST", "PUT", "PATCH", "DELETE"):
             setattr(Handler, f"do_{method}", Handler.answer)
-        self._http = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self._http = _HttpServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._http.server_port}"
 
     def __enter__(self) -> Self:

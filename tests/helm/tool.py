@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 from integration.kubernetes.programs import CACHE
 
 CHART = Path(__file__).parents[2] / "deploy/helm/warren"
+IN_MEMORY = Path("/dev/shm")
 
 
 def find_helm() -> str | None:
@@ -23,7 +25,12 @@ needs_helm = pytest.mark.skipif(HELM is None and not os.environ.get("CI"), reaso
 
 def run_helm(*arguments: str) -> subprocess.CompletedProcess[str]:
     assert HELM is not None, "helm is not installed"
-    return subprocess.run([HELM, *arguments], capture_output=True, text=True, timeout=60, check=False)
+    # Each API server has a new port, so Helm would write and sync a new discovery cache in the home directory.
+    with tempfile.TemporaryDirectory(dir=IN_MEMORY if IN_MEMORY.is_dir() else None) as cache:
+        environment = os.environ | {"KUBECACHEDIR": cache}
+        return subprocess.run(
+            [HELM, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
+        )
 
 
 def helm(*arguments: str) -> str:
