@@ -12,6 +12,7 @@ from node.cli import main
 from node.errors import InternalError
 from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
+from tests.leftovers import freeze_heap
 from tests.sweeps import examples
 
 # These support modules judge results, so their failures must show the values, as those of a test do.
@@ -42,6 +43,13 @@ gc.set_threshold(50_000)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="rewrite golden files instead of comparing")
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_sessionfinish() -> None:
+    """One collection finds the unclosed resources among frozen objects. pytest and Python would make several."""
+    gc.unfreeze()
+    freeze_heap()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -84,6 +92,12 @@ def one_parser() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(main, "_parser", lambda **_: parser)
         yield
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _frozen_heap() -> None:
+    """Free the clusters of the file before, and spare this file's collections the modules and collected tests."""
+    freeze_heap()
 
 
 @pytest.fixture(scope="module", autouse=True)

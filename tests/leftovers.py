@@ -14,11 +14,17 @@ _KEPT = ("node.session.tracing.notes", "node.session.tracing.ring")
 """Notes of losses outlive their connections on purpose. They have no body, and their ring is bounded."""
 
 
+def freeze_heap() -> None:
+    """Hide all that is alive now from the collector and from `gc.get_objects`, which then cost only what is new."""
+    gc.collect()
+    gc.freeze()
+
+
 @contextmanager
 def nothing_left_of(*modules: str) -> Iterator[None]:
     """What these modules make in the block must be gone at its end, and so must all frames."""
     gc.disable()
-    gc.freeze()  # what was there before is ignored
+    freeze_heap()
     try:
         yield
         left = Counter(
@@ -28,7 +34,6 @@ def nothing_left_of(*modules: str) -> Iterator[None]:
             if type(found).__module__ not in _KEPT
         )
     finally:
-        gc.unfreeze()
         gc.enable()
     assert not left, f"left in memory: {dict(left)}"
 
@@ -37,7 +42,7 @@ def nothing_left_of(*modules: str) -> Iterator[None]:
 def no_cycles(packages: tuple[str, ...] = ("node.",)) -> Iterator[None]:
     """None of the product's objects that are given up in the block may need the collector. Others may stay alive."""
     gc.disable()
-    gc.freeze()
+    freeze_heap()
     gc.set_debug(gc.DEBUG_SAVEALL)
     try:
         yield
@@ -48,7 +53,6 @@ def no_cycles(packages: tuple[str, ...] = ("node.",)) -> Iterator[None]:
     finally:
         gc.set_debug(0)
         gc.garbage.clear()
-        gc.unfreeze()
         gc.enable()
     assert not left, f"in cycles: {dict(left)}"
 

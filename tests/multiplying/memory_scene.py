@@ -23,6 +23,7 @@ from node.session.channels.transaction import Transaction
 from node.session.flow_control.charges import Charge
 from node.session.flow_control.memory_guard import MemoryGuard
 from tests.contract.driver import Dialect, Done, Login, Refused
+from tests.leftovers import freeze_heap
 from tests.links.pair import Network, Wire
 from tests.node.parts import tracer_of
 from tests.sim.checks.memory import check_memory
@@ -160,27 +161,24 @@ class Result(NamedTuple):
 
 def measure(row: Row, classes: tuple[type, ...]) -> Result:
     _clear_caches()
-    gc.freeze()  # or each collection would look at the whole test suite
-    try:
-        scene = Scene()
-        create = row.prepare(scene)
-        for number in range(WARM_UP):
+    freeze_heap()
+    scene = Scene()
+    create = row.prepare(scene)
+    for number in range(WARM_UP):
+        create(number)
+    scene.wait(row.settle_s)
+    before = _count(classes)
+    with _ledger() as ledger, _tracing():
+        for number in range(WARM_UP, WARM_UP + row.count):
             create(number)
         scene.wait(row.settle_s)
-        before = _count(classes)
-        with _ledger() as ledger, _tracing():
-            for number in range(WARM_UP, WARM_UP + row.count):
-                create(number)
-            scene.wait(row.settle_s)
-            del create
-            scene.forget_clients()
-            scene.forget_losses()
-            gc.collect()
-            measured = tracemalloc.get_traced_memory()[0]
-        made = {kind for kind, count in (_count(classes) - before).items() if count >= row.count}
-        check_memory(scene.core)
-    finally:
-        gc.unfreeze()
+        del create
+        scene.forget_clients()
+        scene.forget_losses()
+        gc.collect()
+        measured = tracemalloc.get_traced_memory()[0]
+    made = {kind for kind, count in (_count(classes) - before).items() if count >= row.count}
+    check_memory(scene.core)
     return Result(
         measured // row.count,
         {what: size // row.count for what, size in ledger.items() if size >= row.count},

@@ -3,7 +3,6 @@
 The primary is a simulated node, and the copy is on disk. `pytest -s` prints the figures.
 """
 
-import gc
 import sys
 import tracemalloc
 from collections.abc import Callable, Iterator
@@ -220,14 +219,10 @@ def costs(primary: Primary, data: Path) -> dict[str, Cost]:
 @pytest.mark.parametrize("name", sweep(list(KINDS), sample=["messages"]))
 def test_a_round_with_ten_times_the_state_stays_within_its_bounds(name: str, tmp_path: Path) -> None:
     kind, primary, found = KINDS[name], Primary(), []
-    gc.freeze()  # or each collection would look at the whole test suite
-    try:
-        for numbers in (range(FEW), range(FEW, 10 * FEW)):
-            for number in numbers:
-                kind.add(primary, number)
-            found.append(costs(primary, tmp_path / str(numbers.stop)))
-    finally:
-        gc.unfreeze()
+    for numbers in (range(FEW), range(FEW, 10 * FEW)):
+        for number in numbers:
+            kind.add(primary, number)
+        found.append(costs(primary, tmp_path / str(numbers.stop)))
     few, many = found
     print(f"\n{name}", *[f"\n  {when}: {tuple(few[when])} to {tuple(many[when])}" for when in few])
     assert many["first"].size_bytes > 4 * few["first"].size_bytes, "the things exist"

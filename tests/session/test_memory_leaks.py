@@ -5,10 +5,11 @@ A cache with a limit may grow for some minutes. But names that never come again 
 
 import functools
 import gc
+from typing import Any
 
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
-from tests.leftovers import held_by
+from tests.leftovers import freeze_heap, held_by
 from tests.session.loopback import Loopback
 
 ROUNDS = 10
@@ -36,7 +37,7 @@ def play(broker: Loopback, first: int) -> None:
 def test_names_that_never_come_again_take_no_memory() -> None:
     """A client that makes a queue for each task makes thousands an hour."""
     broker = Loopback()
-    held, kept = [], []
+    held, kept, caches = [], [], function_caches()
     for first in range(0, 3 * ROUNDS, ROUNDS):
         play(broker, first)
         broker.drop_tombstones()
@@ -44,7 +45,7 @@ def test_names_that_never_come_again_take_no_memory() -> None:
         for machine in broker.machines.values():
             machine.checkpoint(full=False)  # a shard that is used is saved every few minutes
         held.append(held_by(broker.frontend, broker.metadata, *broker.machines.values(), beside=broker))
-        kept.append(kept_by_functions())
+        kept.append(sum([cache.cache_info().currsize for cache in caches]))
     assert held[1:] == held[:1] * 2
     assert kept[1:] == kept[:1] * 2
 
@@ -62,7 +63,10 @@ def test_removed_objects_do_not_wait_for_the_gc() -> None:
         gc.enable()
 
 
-def kept_by_functions() -> int:
-    """Entries of all caches that are a function's."""
-    caches = [found for found in gc.get_objects() if isinstance(found, functools._lru_cache_wrapper)]
-    return sum([cache.cache_info().currsize for cache in caches if cache.__module__.startswith("node.")])
+def function_caches() -> list[Any]:
+    gc.unfreeze()  # they are as old as their modules
+    caches = [found for found in gc.get_objects() if type(found) is functools._lru_cache_wrapper]
+    freeze_heap()
+    own = [cache for cache in caches if cache.__module__.startswith("node.")]
+    assert own
+    return own

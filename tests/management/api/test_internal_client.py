@@ -14,6 +14,7 @@ from node.management.api.queue_client import QueueClient
 from node.message.properties import BasicProperties
 from node.session.flow_control import backpressure
 from node.session.interfaces import Output, Write
+from tests.leftovers import freeze_heap
 from tests.management.api.client import ApiDriver
 
 PUBLISH = {"properties": {}, "routing_key": "jobs", "payload": "hi", "payload_encoding": "string"}
@@ -106,7 +107,7 @@ def test_requests_leave_nothing_to_the_collector(api: ApiDriver) -> None:
             pass
 
     gc.disable()
-    gc.freeze()  # what was there before is ignored
+    freeze_heap()
     try:
         assert api("POST", PATH, PUBLISH).status == 200
         assert api("POST", "exchanges/%2F/none/publish", PUBLISH).status == 400
@@ -114,5 +115,4 @@ def test_requests_leave_nothing_to_the_collector(api: ApiDriver) -> None:
         with_client(api, publish_too_late)
         assert [each for each in gc.get_objects() if isinstance(each, InProcessConnection)] == []
     finally:
-        gc.unfreeze()
         gc.enable()
