@@ -12,6 +12,7 @@ from node.cli import main
 from node.errors import InternalError
 from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
+from node.system.tls_client import without_system_cas
 from tests.leftovers import freeze_heap
 from tests.sweeps import examples
 
@@ -83,6 +84,13 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         Faults.report = report
         if causes:
             raise causes[0]
+
+
+@pytest.fixture
+def no_system_cas() -> Iterator[None]:
+    """Each new TLS context would read them all, and no server of a test has its certificate from one."""
+    with without_system_cas():
+        yield
 
 
 @pytest.fixture(scope="module")

@@ -33,6 +33,7 @@ WARM_UP = 3
 GUEST = Caller("guest", ("administrator",))
 TRANSACTIONS = "transaction"
 """The budget of `BackPressure` for them."""
+_CACHED_FUNCTION = type(cache(int))
 
 
 class Peer:
@@ -190,7 +191,7 @@ def _clear_caches() -> None:
     """The process has them once. Whether one grows its table in a measurement would depend on the earlier tests."""
     for name, module in list(sys.modules.items()):
         for each in vars(module).values() if name.startswith("node.") else ():
-            if isinstance(each, type(cache(int))) and each.cache_parameters()["maxsize"]:
+            if type(each) is _CACHED_FUNCTION and each.cache_parameters()["maxsize"]:
                 each.cache_clear()
 
 

@@ -15,6 +15,8 @@ from node.net.tls.ca import CertificateAuthority
 from node.session.access.remote_grant import AccessQuestion
 from tests.auth.remote.service import Service
 
+pytestmark = pytest.mark.usefixtures("no_system_cas")
+
 ANNA = Login("anna", "anna-secret")
 TOPIC = AccessQuestion("topic", "/", "amq.topic", "write", "a.b")
 

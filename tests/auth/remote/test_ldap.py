@@ -14,6 +14,8 @@ from node.net.tls.ca import CertificateAuthority
 from node.session.access.remote_grant import AccessQuestion
 from tests.auth.remote.slapd import BASE, GROUPS, PEOPLE, READER, Slapd, running_slapd
 
+pytestmark = pytest.mark.usefixtures("no_system_cas")
+
 BY_PATTERN = {"ldap_user_dn_pattern": f"uid=${{username}},{PEOPLE}"}
 BY_LOOKUP = {"ldap_lookup_attribute": "uid", "ldap_lookup_base": BASE, "ldap_lookup_bind": "anon"}
 BY_ACCOUNT = BY_LOOKUP | {"ldap_lookup_bind": READER, "ldap_lookup_password": "reader-secret"}

@@ -169,7 +169,7 @@ class Member:
 
 def checksum(state: int, entry: Entry) -> int:
     """Fold an entry into the state: differs wherever any entry before differed."""
-    return zlib.crc32(repr(entry).encode(), state)
+    return zlib.crc32(entry.data, zlib.crc32(repr(entry._replace(data=b"")).encode(), state))
 
 
 class Network:

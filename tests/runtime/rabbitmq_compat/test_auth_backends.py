@@ -7,6 +7,8 @@ from node.config.settings import Config, ConfigError, load
 from node.net.tls.ca import CertificateAuthority
 from tests.runtime.rabbitmq_compat.conftest import Container
 
+pytestmark = pytest.mark.usefixtures("no_system_cas")
+
 PLUGINS = "rabbitmq_auth_backend_ldap,rabbitmq_auth_backend_http,rabbitmq_auth_backend_cache"
 HTTP = "".join(f"auth_http.{path}_path = http://auth.test/{path}\n" for path in ("user", "vhost", "resource"))
 LDAP = "auth_ldap.servers.1 = ldap.test\n"
