@@ -14,7 +14,7 @@ from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
 from node.system.tls_client import without_system_cas
 from tests.leftovers import freeze_heap
-from tests.sweeps import examples
+from tests.sweeps import IS_WHOLE, examples, mark_repeats
 
 # These support modules judge results, so their failures must show the values, as those of a test do.
 pytest.register_assert_rewrite(
@@ -44,6 +44,12 @@ gc.set_threshold(50_000)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="rewrite golden files instead of comparing")
+
+
+@pytest.hookimpl(tryfirst=True)  # before `-m` selects
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    if not IS_WHOLE:
+        mark_repeats(items)
 
 
 @pytest.hookimpl(trylast=True)

@@ -1,7 +1,8 @@
 """A sweep repeats one test for many seeds or parameters. TEST_SWEEPS=1 runs all of them; else a sample runs."""
 
 import os
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import TypeVar
 
 import pytest
@@ -16,6 +17,33 @@ def sweep(cases: Iterable[T], *, sample: Iterable[T]) -> list[T]:
     whole, few = list(cases), list(sample)
     assert few and all(each in whole for each in few), "the whole sweep must include its sample"
     return whole if IS_WHOLE else few
+
+
+def mark_repeats(items: Iterable[pytest.Item]) -> None:
+    """Of a test with the mark `each_choice`, mark those combinations `long` that its sample does not need."""
+    tests: dict[str, dict[pytest.Item, set[Hashable]]] = {}
+    for item in items:
+        if item.get_closest_marker("each_choice") and not item.get_closest_marker("long"):
+            tests.setdefault(item.nodeid.partition("[")[0], {})[item] = _choices(item)
+    for cases in tests.values():
+        for item in cases.keys() - _covering(cases):
+            item.add_marker(pytest.mark.long)
+
+
+def _choices(item: pytest.Item) -> set[Hashable]:
+    """One for each `parametrize` and for each fixture with parameters. Values need not be hashable."""
+    values = {name: (name, id(value)) for name, value in item.callspec.params.items()}
+    rows = [mark.args[0] for mark in item.iter_markers("parametrize") if isinstance(mark.args[0], tuple)]
+    return {tuple(map(values.pop, names)) for names in rows} | set(values.values())
+
+
+def _covering(cases: Mapping[T, set[Hashable]]) -> Iterator[T]:
+    """A few cases that together have each choice, and use the choices of a parameter about equally often."""
+    uses, wanted = Counter[Hashable](), set().union(*cases.values())
+    while uses.keys() != wanted:
+        case = min(cases, key=lambda each: sorted(uses[choice] for choice in cases[each]))
+        uses.update(cases[case])
+        yield case
 
 
 def seed_batches(*, quick: int, long: int, size: int) -> list[object]:

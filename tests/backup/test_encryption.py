@@ -15,6 +15,7 @@ from node.backup.manifest import Manifest, encode, manifest_name
 from node.backup.targets.folder import Folder
 from node.backup.targets.target import Target
 from tests.backup.fake_cluster import FakeCluster, stored_entries
+from tests.sweeps import sweep
 
 ANNA, BEN = (keys.Identities(keys.parse_identities(keys.generate()[0], "test")) for _ in range(2))
 
@@ -81,7 +82,7 @@ def test_a_plain_backup_keeps_the_format_that_earlier_releases_read(folder: Fold
     assert json.loads(encode(FakeCluster().backup(folder)))["format"] == 1
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_kept_backups_stay_whole_and_the_target_stays_bounded(
     cluster: FakeCluster, folder: Folder, seed: int
 ) -> None:

@@ -19,6 +19,7 @@ from node.backup.parts import PartReader
 from node.backup.targets.folder import Folder
 from node.backup.targets.target import Target
 from tests.backup.fake_cluster import FakeCluster, stored_entries
+from tests.sweeps import sweep
 
 
 @pytest.fixture(autouse=True)
@@ -80,7 +81,7 @@ def test_another_cluster_takes_a_full_backup_and_deletes_none_of_the_first(
     assert set(folder.files()) == {manifest_name(second.id), *(part.name for part in second.parts())}
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_kept_backups_stay_whole_and_the_target_stays_bounded(folder: Folder, seed: int) -> None:
     """Some messages stay for ever, so without repacking nearly every part would."""
     cluster, dice, kept = FakeCluster(), random.Random(seed), []

@@ -25,6 +25,7 @@ def fill_quota(broker: Broker) -> QueueRecord:
     return store
 
 
+@pytest.mark.each_choice
 @SHORTAGES
 def test_alarm_of_another_node_blocks_publishers_until_it_ends(start, sees, shortage: Health) -> None:
     broker = start(3)

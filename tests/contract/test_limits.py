@@ -84,6 +84,7 @@ def test_large_message_is_refused_before_its_end_and_not_kept(start) -> None:
     assert broker.cores[1].frontend.partial_bytes < 20 * SIZE_MAX
 
 
+@pytest.mark.each_choice
 @SCOPES
 @pytest.mark.parametrize("is_confirmed", [True, False], ids=["confirmed", "unconfirmed"])
 def test_publish_rate_slows_a_publisher_and_loses_nothing(

@@ -45,6 +45,7 @@ CAUSES: dict[str, Callable[[Broker, list[Client]], None]] = {
 }
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("cause", CAUSES)
 def test_connections_end_a_few_in_each_turn(broker: Broker, ends: Counter[int], cause: str) -> None:
     clients = [broker.subscriber(user=USER) for _ in range(CLIENTS)]

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.plants_faults
     "protocols", [[each] for each in PROTOCOLS] if IS_WHOLE else [PROTOCOLS], ids="-".join
 )
 def test_exception_at_each_wait_ends_only_its_owner(protocols: list[str]) -> None:
-    planter = Planter()
+    planter = Planter(stride=1 if IS_WHOLE else 5)
     for seed in range(300 if IS_WHOLE else 1):
         for protocol in protocols:
             planter.play(protocol, seed)

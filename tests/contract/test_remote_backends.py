@@ -180,6 +180,7 @@ def test_revocation_by_a_slow_server_is_not_lost(start, server: Server) -> None:
     assert publish(broker, client) is REFUSED
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("fault", ["hangs", "fails"])
 def test_bad_server_holds_nobody_who_is_in(broker: Broker, server: Server, fault: str) -> None:
     subscriber, publisher = eve(broker), eve(broker)

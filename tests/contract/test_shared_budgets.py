@@ -85,6 +85,7 @@ def is_read(broker: Broker, client: Client) -> bool:
     return not any(each.peer.endswith(f":{client.port}") for each in paused)
 
 
+@pytest.mark.each_choice
 @MAIN
 @VHOSTS
 def test_small_user_is_read_while_many_connections_fill_the_node(start, sees, vhost: str) -> None:
@@ -271,6 +272,7 @@ def test_connections_that_end_during_an_alarm_let_no_waiting_batch_expand(start,
     assert broker.cores[1].queues[1].counts(store.uid)[0] == 1 + 6, "the last client has lost nothing"
 
 
+@pytest.mark.each_choice
 @MAIN
 @pytest.mark.parametrize("gap_ms", [0, 10], ids=["at once", "one by one"])
 def test_large_messages_of_many_connections_wait_for_slow_commits(start, gap_ms: int) -> None:

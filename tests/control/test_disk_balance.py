@@ -130,6 +130,7 @@ def test_three_new_nodes_take_half_and_nothing_is_copied_twice(shards: int, proc
     assert model.why() == explanation.DISKS_EVEN_TEXT
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("used", [1, 3, 16])
 @pytest.mark.parametrize("disks", [(1,), (1, 1), (1, 1, 1), (0.5, 1, 2), (4, 4, 4), (1,) * 6], ids=str)
 def test_new_nodes_end_the_alarm(disks: tuple[float, ...], used: int) -> None:

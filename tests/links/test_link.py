@@ -12,6 +12,7 @@ from node.links.link import LinkOptions
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.links.queue_to_queue import BODIES, Scene
+from tests.sweeps import sweep
 
 
 @pytest.fixture
@@ -356,7 +357,7 @@ def test_verbatim_needs_a_tag():
     assert scene.b.bodies("out") == []
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_random_faults_with_priorities_and_a_full_queue(seed):
     scene = Scene([], seed, max_length=25, overflow="reject-publish", max_priority=2)
     rng, sent, arrived = scene.rng, [], []

@@ -79,6 +79,7 @@ def unblock(site):
     return site.here.bodies("out")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("interrupt", [pause, restart, move, crash, reconnect])
 @pytest.mark.parametrize("keys", [*PROTOCOLS.values(), UNROUTABLE], ids=[*PROTOCOLS, "unroutable"])
 def test_blocked_link_takes_its_messages_only_once(site, keys, interrupt):
@@ -152,6 +153,7 @@ def auto_delete(site, *, is_durable=True):
     return client
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_durable", [True, False])
 @pytest.mark.parametrize("interrupt", [pause, move, reconnect])
 def test_auto_delete_source_lasts_until_its_link_is_deleted(site, interrupt, is_durable):

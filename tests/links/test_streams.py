@@ -169,7 +169,7 @@ def test_what_is_repeated_after_a_crash_counts_as_doubtful():
 
 
 @pytest.mark.usefixtures("to_other_broker")
-@pytest.mark.parametrize("ticks", [0, 3, 5, 9])
+@pytest.mark.parametrize("ticks", sweep([0, 3, 5, 9], sample=[0, 5]))
 def test_crash_in_a_backlog_counts_all_repeats_and_not_the_whole_backlog(monkeypatch, ticks):
     monkeypatch.setattr(checkpointer, "SEND_AHEAD_OFFSETS_MIN", 5)
     site = Site()

@@ -19,6 +19,7 @@ from node.storage.errors import CorruptRow, DamagedStore
 from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, MAP_BYTES, Harness, entries, entry
 from tests.storage.damage import ROOT, change_row, opened
+from tests.sweeps import sweep
 
 ENTRIES = 30
 
@@ -130,7 +131,7 @@ def test_file_that_lacks_only_pages_without_use_is_intact(tmp_path: Path) -> Non
         store.environment.close()
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sweep(range(4), sample=[0]))
 def test_older_file_of_lmdb_beside_a_newer_journal_loses_nothing(tmp_path: Path, seed: int) -> None:
     """The journal still has what LMDB lacks then, or it can be seen that a part of that is gone."""
     draw = random.Random(seed)

@@ -260,7 +260,7 @@ def open_environment(path: Path) -> Environment:
     )
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
     """Power may go between or within append, flush and release: recovery finds each durable write, none torn."""
     steps = Steps(tmp_path, seed)

@@ -99,6 +99,7 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: Any) -> Itera
     node.harness.close()
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("node", ["journal", "lmdb", "hollow"], indirect=True)
 @pytest.mark.parametrize("reader", [Node.locate, Node.relay])
 @pytest.mark.parametrize("is_shuffled", [False, True])

@@ -81,6 +81,7 @@ def test_the_next_writes_fall_into_the_reserve(
     harness.close()
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("written", [[50_000], [PIECE_BYTES_MAX], MIXED], ids=str)
 @pytest.mark.parametrize(
     ("order", "freed"), [("ascending", [50_000]), ("random", [4_000]), ("random", MIXED)]

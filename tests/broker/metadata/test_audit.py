@@ -19,6 +19,7 @@ from node.broker.metadata.rows import RowKind
 from node.broker.version import Behaviour
 from tests.broker.golden_commands import make_change
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, queue
+from tests.sweeps import sweep
 
 ROUTINE, LASTING, FOREIGN = Tier
 
@@ -376,7 +377,7 @@ def test_older_version_records_nothing() -> None:
     assert driver.records() == []
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_replica_that_is_loaded_from_checkpoints_makes_the_same_records(seed: int) -> None:
     rng, steady, loaded = random.Random(seed), Audited(), Audited()
     for step in range(400):

@@ -16,6 +16,7 @@ from node.broker.topics.subscriptions import Subscription
 from tests.broker.golden_commands import make_change
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, queue
 from tests.counting import counted
+from tests.sweeps import sweep
 
 BY_GUEST = audit.actor_prefix(audit.Actor("n1", "guest"))
 MANY = 1_000
@@ -177,7 +178,7 @@ def test_checkpoint_is_taken_in_parts() -> None:
     assert len(machine.checkpoint(full=False)) <= rows.CHECKPOINT_STEP_ROWS + 1
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), sample=[0]))
 def test_early_rows_and_checkpoints_add_up_while_commands_go_on(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,6 +24,7 @@ from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from tests.broker.metadata.checkpoints import as_rows, restored
 from tests.broker.metadata.driver import MetadataDriver
+from tests.sweeps import sweep
 
 ONE = Subscription(1)
 
@@ -239,7 +240,7 @@ def view(machine):
     )
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), sample=[0]))
 def test_checkpoints_restore_what_any_history_has_built(seed):
     rng, driver, stored, other = random.Random(seed), MetadataDriver(), {}, restored([])
     machine = driver.machine

@@ -24,6 +24,7 @@ from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, pa
 from tests.broker.queues.whole_state import state_bytes, unbalanced
 from tests.counting import counted
 from tests.sim.checks.memory import Scale
+from tests.sweeps import sweep
 
 ARGUMENTS: list[dict[str, Any]] = [
     *[{}] * 4,
@@ -136,7 +137,7 @@ def _outcome(machine: QueueMachine) -> tuple[object, ...]:
     return state_bytes(machine), sums, counts, sorted(machine.take_dead()), machine.leader_tasks()
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -15,6 +15,7 @@ from node.broker.queues.state import history
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
+from tests.sweeps import sweep
 
 UID = 7
 HOUR_MS = 3_600_000
@@ -294,7 +295,7 @@ def test_upgrade_brings_the_limit_and_the_order_to_what_was_retained_before(monk
 
 
 @pytest.mark.parametrize("arguments", [{}, {"x_order_by": "routing-key"}])
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_replays_keep_the_order_of_the_first_acks_whatever_was_replayed_before(seed, arguments):
     rng, scene = random.Random(seed), Scene(**arguments)
     scene.attach(prefetch=1)
@@ -459,7 +460,7 @@ def test_exclusive_queue_retains_nothing():
     assert not Scene(exclusive=True).handle(1).machine.live()
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
 def test_random_replays_deliver_what_was_acked_in_their_periods(seed):
     rng = random.Random(seed)
     scene = Scene(**[{}, {"x_max_priority": 3}, {"x_max_length_bytes": 9999}][seed % 3])

@@ -25,6 +25,7 @@ from node.message.records import pack_record
 from tests.broker.queues.copying import copy_of
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, replies
 from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.sweeps import sweep
 
 UID = 7
 HEADER = "x-deduplication-header"
@@ -449,7 +450,7 @@ ONLINE = (
 )
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
 def test_the_ids_are_those_of_the_messages_through_changes_restores_and_moves(seed, monkeypatch):
     rng = random.Random(seed)
     monkeypatch.setattr(unique_ids, "PAGE_RECORDS", rng.choice((2, 5)))

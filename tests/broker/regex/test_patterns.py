@@ -17,13 +17,14 @@ from node.broker.regex.syntax_tree import TOO_COMPLEX_MESSAGE
 from node.errors import PreconditionFailed
 from tests.broker.regex.random_patterns import random_name, random_pattern
 from tests.leftovers import no_cycles
+from tests.sweeps import sweep
 
 
 def matches(pattern: str, name: str) -> bool:
     return decode_automaton(compile_pattern(pattern)).matches(name)
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sweep(range(10), sample=range(2)))
 def test_pattern_agrees_with_python(seed: int) -> None:
     """With lookarounds, atomic groups and lazy and possessive repetitions, all inside each other."""
     random = Random(seed)

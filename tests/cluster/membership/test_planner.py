@@ -146,7 +146,7 @@ def test_five_replicas_on_five_nodes_and_back() -> None:
     assert [len(each.voters) for each in three.placements] == [5] + [3] * SHARDS
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), sample=range(10)))
 def test_plan_is_as_well_spread_as_can_be_and_rests(seed: int) -> None:
     rng = random.Random(seed)
     roster = roster_of(1, rng.choice((1, 4, SHARDS)))

@@ -15,6 +15,7 @@ from tests.links import pair
 from tests.links.amqp10.ends import BARE, Peer, is_whole
 from tests.links.amqp10.mock_peer import HANDLE, PULL, PUSH, MockPeer
 from tests.links.managed import Site, numbered
+from tests.sweeps import sweep
 
 
 def site_with(**options):
@@ -231,7 +232,7 @@ def test_damaged_frames_are_no_internal_error(monkeypatch, keys):
     monkeypatch.setattr(pair.Wire, "feed", damage)
     site = Site()
     there = {name: "amqp://guest:guest@there" for name in keys if name.endswith("uri")}
-    for _ in range(150):
+    for _ in sweep(range(150), sample=range(50)):
         Peer(site.here).send("in", BARE) if keys is PUSH else Peer(site.there).send("q", BARE)
         site.shovel(**keys | there, seconds=0)
         site.manager.abort()

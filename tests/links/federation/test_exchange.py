@@ -223,6 +223,7 @@ def test_the_buffer_is_emptied_while_the_upstream_has_a_memory_alarm(net, pair, 
     assert (up.copies(), up.left_by_links()) == (["eu.*", "new"], left)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("hosts", ["ab", "aa", "abc", "aaa", "aab"])
 @pytest.mark.parametrize("hops", [1, 2, 9])
 def test_a_ring_carries_a_message_once_and_only_for_its_hops(net, hosts, hops):

@@ -78,6 +78,7 @@ async def test_first_copy_and_planned_switch_pass_a_link_that_lasts_for_no_whole
             assert (standby.holds(first), standby.holds(last)) == (True, True)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("slow", ["running round", "retirement", "last round"])
 @pytest.mark.parametrize("follows_planned", [False, True])
 @in_loop

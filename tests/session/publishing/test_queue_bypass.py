@@ -10,6 +10,7 @@ from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client, content
 from tests.session.loopback import NODE, Loopback
+from tests.sweeps import sweep
 
 
 class AlwaysQueued(Loopback):
@@ -76,6 +77,6 @@ def _received(broker: Loopback, seed: int) -> list[Any]:
     return received
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", sweep(range(30), sample=range(8)))
 def test_client_receives_the_same_as_through_the_queue(seed: int) -> None:
     assert _received(Loopback(), seed) == _received(AlwaysQueued(), seed)

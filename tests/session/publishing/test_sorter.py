@@ -18,6 +18,7 @@ from tests.session.access.brokers import ENDS_S, TOKEN, identity, refusal
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher
+from tests.sweeps import sweep
 
 SORTERS = (sorter_reference, sorter)
 QUEUES = ("q0", "q1", "q2", "q3")
@@ -94,7 +95,7 @@ def _play(seed: int) -> list[object]:
     return [broker.commands, answers, published, counters.sizes.counts, counters.sizes.total]
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
 def test_queues_get_what_uncached_routes_give_them_with_either_sorter(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -31,6 +31,7 @@ def steadily_received_in(cluster: SimCluster, client: SimClient, ms: int) -> int
     return received_in(cluster, client, ms)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("flag", ["durable", "exclusive"])
 @pytest.mark.parametrize(("rate", "ms", "count"), [("100/s", 3_000, 300), ("6/m", 49_000, 5)])
 def test_timers_keep_the_rate_of_an_idle_cluster(flag: str, rate: str, ms: int, count: int) -> None:
@@ -39,6 +40,7 @@ def test_timers_keep_the_rate_of_an_idle_cluster(flag: str, rate: str, ms: int, 
     assert steadily_received_in(cluster, client, ms) == pytest.approx(count, rel=0.02)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(("nodes", "flag"), [(1, "durable"), (3, "durable"), (3, "exclusive")])
 @pytest.mark.parametrize("jump_ms", [HOUR, -HOUR])
 def test_rate_holds_while_all_nodes_follow_clocks_that_were_set(nodes: int, flag: str, jump_ms: int) -> None:

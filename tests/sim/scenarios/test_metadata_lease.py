@@ -76,6 +76,7 @@ class Scene:
             self.fleet.world.cut(other, self.node)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("nodes", [3, 5])
 @pytest.mark.parametrize("lag_ms", [0, 100, 600])
 def test_a_binding_and_its_end_hold_at_a_node_that_lags(nodes: int, lag_ms: int) -> None:

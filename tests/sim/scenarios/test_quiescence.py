@@ -209,6 +209,7 @@ def test_a_busy_shard_wakes_no_other_group() -> None:
     assert set(sent) == {Envelope, record.group}
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.parametrize(
     "fault",
@@ -296,6 +297,7 @@ def test_groups_with_a_node_of_an_older_release_keep_their_heartbeats() -> None:
     assert not any(group.is_quiescent for group in replicas(cluster))
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("flags", [{"durable": True}, {"exclusive": True}], ids=["replicated", "exclusive"])
 @pytest.mark.parametrize("ttl_ms", [6_120, 6_370])
 def test_a_message_expires_on_time_in_an_idle_cluster(flags: dict[str, bool], ttl_ms: int) -> None:

@@ -64,7 +64,7 @@ def offsets(cluster: SimCluster, start: int) -> list[int]:
     return [offset_of(each) for each in client.events if isinstance(each, Received)]
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 31), sample=[1, 2, 3]))
+@pytest.mark.parametrize("seed", sweep(range(1, 31), sample=[1]))
 def test_clients_outlive_a_rollback(seed: int) -> None:
     report = tell(seed)
     assert not report.failure, f"{report.failure}\n{report.where}"

@@ -172,6 +172,7 @@ def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
     assert ended.count((1, sick, "it is stalled")) == 1
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(("nodes", "slow"), [(1, 1), (3, 2), (3, 3), pytest.param(5, 5, marks=LONG)])
 @pytest.mark.parametrize("sync_ms", [(400, 1_500), None])
 def test_nothing_flaps_if_no_majority_is_quicker(

@@ -178,6 +178,7 @@ def torn(before: bytes, after: bytes, is_lost: Callable[[], bool]) -> bytes | No
     return None if mixed == after else bytes(mixed)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("life", [1, 2])
 @pytest.mark.parametrize("size", [1, 2, 5])
 def test_torn_record_is_left_out_whichever_sectors_are_old(
@@ -239,6 +240,7 @@ def test_damage_is_reported_in_one_line(journal: Journal, tmp_path: Path) -> Non
     )
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("count", [1, SECTOR_BYTES, BLOCK_BYTES, 3 * BLOCK_BYTES])
 @pytest.mark.parametrize("content", [b"\0", b"\xff", b"data of another file. "])
 def test_sectors_with_foreign_content_are_damage_in_the_last_record_too(

@@ -96,7 +96,7 @@ def check_deliveries(machine: QueueMachine) -> None:
         )
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_restored_replica_stays_equal(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(lifecycle, "FIRED_TIMERS_MAX", 1)
     monkeypatch.setattr(handlers, "VHOST_DROP_BATCH_MAX", 2)

@@ -10,6 +10,7 @@ from node.broker.queues.commands import MessageAction
 from node.broker.queues.legacy.empty_moves import export_queue, import_queue
 from node.broker.queues.ordering import key_order
 from tests.broker.queues.ordering.scene import UID, Scene
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.usefixtures("_small")
 
@@ -138,7 +139,7 @@ def test_drained_queue_keeps_nothing_of_its_keys_and_moves_with_its_order():
     assert (moved.kind.order.busy, moved.kind.order.since, moved.saved_blocks) == ({}, {}, {})
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
 def test_next_message_is_always_the_oldest_with_a_free_key(seed):
     rng, scene, alive = random.Random(seed), Scene(), []
     for consumer in (1, 2):

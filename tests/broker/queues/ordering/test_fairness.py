@@ -10,6 +10,7 @@ from node.broker.queues.commands import MessageAction
 from node.broker.queues.ordering import fair_order, key_order
 from node.broker.queues.replay.commands import Period, start_replay
 from tests.broker.queues.ordering.scene import UID, Scene, names
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.usefixtures("_small")
 FAIR = {"x_fair_by": "routing-key"}
@@ -128,7 +129,7 @@ def _act(scene, rng, step):
     return scene.sleep(rng.randrange(600))
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
 def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1000)
     rng, key_max = random.Random(seed), (1, 2, 9)[seed % 3]
@@ -145,7 +146,7 @@ def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
         assert len(scene.held) == 6 or fewest == key_max
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
 def test_replicas_agree_through_all_changes_and_the_queue_drains(seed, monkeypatch):
     monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", (3, 99)[seed % 2])
     rng, scene = random.Random(seed), Scene("")

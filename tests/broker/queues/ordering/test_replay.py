@@ -8,6 +8,7 @@ from node.broker.queues.ordering import key_order
 from node.broker.queues.replay.commands import Period, start_replay
 from node.broker.queues.state import history
 from tests.broker.queues.ordering.scene import UID, Scene
+from tests.sweeps import sweep
 
 REPLAY = start_replay(0, UID, Period())
 
@@ -43,7 +44,7 @@ def test_retained_messages_follow_an_order_that_is_set_or_removed_later():
     assert scene.change(x_retain_acked="1h") == "a2 a3 b3"
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sweep(range(4), sample=[0]))
 def test_keys_stay_in_order_through_random_returns(seed):
     rng = random.Random(seed)
     names = [f"{rng.choice('abcd')}{number:02}" for number in range(40)]

@@ -15,6 +15,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.replay.commands import Period, cancel_replay, start_replay
 from node.broker.version import Behaviour
 from tests.broker.queues.ordering.scene import GETTER, UID, Scene
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.usefixtures("_small")
 REPLAY = start_replay(0, UID, Period())
@@ -119,7 +120,7 @@ def random_command(rng, scene):
     )
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sweep(range(4), sample=[0]))
 def test_replicas_agree_and_release_each_message_under_any_mix_of_features(seed):
     rng = random.Random(seed)
     fixed = {

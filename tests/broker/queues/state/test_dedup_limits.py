@@ -18,6 +18,7 @@ from tests.broker.queues.copying import copy_of
 from tests.broker.queues.driver import Driver, config
 from tests.broker.queues.state.dedup_ids import saved_rows, stored, uuids
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import sweep
 
 
 def with_queue(**arguments: Any) -> Driver:
@@ -67,7 +68,7 @@ def test_an_id_lasts_exactly_its_window_and_a_duplicate_does_not_prolong_it(kind
     assert stored(driver, [b"a", b"b"]) == 0
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", sweep(range(4), sample=[0]))
 def test_the_ids_agree_with_a_model_through_changes_and_restarts(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

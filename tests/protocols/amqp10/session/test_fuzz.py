@@ -173,6 +173,7 @@ def _await_answers(site: Site, user: RandomClient) -> None:
     site.until(lambda: all(each in link.outcomes for link, each in unsettled if is_live(link)), 20)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("clients", [honest_clients, transacting_clients, odd_clients])
 @pytest.mark.parametrize(
     "seed",

@@ -55,6 +55,7 @@ def test_subscriber_ends_with_the_newest_value(fleet: Fleet, device: Device, del
     assert device.messages()[-1] == ("t", b"new")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("burst", [1, 3])
 @pytest.mark.parametrize("node", [1, 2, 3])
 def test_no_older_value_follows_the_stored_one(

@@ -20,6 +20,7 @@ def values(device: Device) -> dict[str, str]:
     return {topic.removeprefix("$SYS/broker/"): payload.decode() for topic, payload in device.messages()}
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("version", [3, 4, 5])
 @pytest.mark.parametrize("is_clean", [True, False])
 def test_values_come_at_once_and_then_when_they_change(fleet: Fleet, version: int, is_clean: bool) -> None:
