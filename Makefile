@@ -74,6 +74,8 @@ lock: install ## renew requirements.lock, the exact packages that all installati
 run: install ## start a cluster of three nodes on this machine
 	@$(BIN)/warren dev
 
+# Two workers for each core, because many tests wait for a disk, a timer or another process.
+test: export PYTEST_XDIST_AUTO_NUM_WORKERS ?= $(shell expr 2 \* $$(nproc))
 test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds)
 	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
 
