@@ -28,7 +28,7 @@ from node.management.actions import NodeActions
 from node.management.view.node import NodeView
 from tests.amqp_client import Confirmed, Received
 from tests.broker.queues.whole_state import state_bytes
-from tests.node.parts import handles_of, peers_of
+from tests.node.parts import handles_of, host_of, peers_of
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import cut
@@ -80,7 +80,7 @@ def run(
 
 
 def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
-    return run(cluster, node, coordinator.survey(cluster.cores[node].host, lost))
+    return run(cluster, node, coordinator.survey(host_of(cluster.cores[node]), lost))
 
 
 def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
@@ -96,7 +96,7 @@ def carry_out(
     run(
         cluster,
         node,
-        coordinator.recover(cluster.cores[node].host, plan.lost, plan.id, broker.repairs),
+        coordinator.recover(host_of(cluster.cores[node]), plan.lost, plan.id, broker.repairs),
         before,
     )
 

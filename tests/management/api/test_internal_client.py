@@ -16,6 +16,7 @@ from node.session.flow_control import backpressure
 from node.session.interfaces import Output, Write
 from tests.leftovers import freeze_heap
 from tests.management.api.client import ApiDriver
+from tests.node.parts import context_of, session_options_of
 
 PUBLISH = {"properties": {}, "routing_key": "jobs", "payload": "hi", "payload_encoding": "string"}
 PATH = "exchanges/%2F/amq.default/publish"
@@ -51,9 +52,9 @@ def test_publish_during_an_alarm_is_answered(api: ApiDriver) -> None:
 
 def test_pause_for_a_large_message_does_not_last_as_long_as_the_alarm(api: ApiDriver) -> None:
     async def use(client: QueueClient) -> None:
-        body = bytes(api.core.frontend.context.options.connection_bytes_max + 1)
+        body = bytes(session_options_of(api.core).connection_bytes_max + 1)
         assert await client.publish("", "jobs", BasicProperties(), body) == (True, True)
-        assert not api.core.frontend.context.gate.paused
+        assert not context_of(api.core).gate.paused
 
     api.core.frontend.set_shortage("low on disk")
     with_client(api, use)
