@@ -3,6 +3,7 @@
 import gc
 import logging
 import os
+import sys
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -90,6 +91,12 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         Faults.report = report
         if causes:
             raise causes[0]
+
+
+def pytest_runtest_logfinish() -> None:
+    """aiohttp caches its last 1,024 handlers, and each of them keeps the whole node of a test alive."""
+    if web_app := sys.modules.get("aiohttp.web_app"):
+        web_app._cached_build_middleware.cache_clear()
 
 
 @pytest.fixture
