@@ -149,7 +149,8 @@ class World:
             if until_ms is not None and heap[0][0] > until_ms:
                 break
             at, _, action = heapq.heappop(heap)
-            self.now_ms = max(self.now_ms, at)
+            if at > self.now_ms:  # noqa: PLR1730 - it saves a call in each step
+                self.now_ms = at
             action()
             done += 1
             self.steps += 1

@@ -3,7 +3,9 @@
 import gc
 from collections import deque
 from collections.abc import Callable
+from functools import cache
 from importlib import import_module
+from itertools import repeat
 from random import Random
 from types import FunctionType, ModuleType
 from typing import Any
@@ -127,15 +129,20 @@ def _reached_sessions(cluster: LateCluster) -> dict[str, Any]:
     while waiting:
         each, way = waiting.popleft()
         kind = type(each)
-        if id(each) in ways or isinstance(each, type | ModuleType) or kind.__module__.startswith("tests."):
+        if id(each) in ways or not _may_belong_to_a_node(kind):
             continue
         way = ways[id(each)] = (*way, kind.__name__)
-        if isinstance(each, ClientSession):
+        if ClientSession in kind.__mro__:  # `isinstance` is slow for an abstract class
             found[f"client {each.conn}"] = way
         else:
             inner = each.__closure__ or () if kind is FunctionType else gc.get_referents(each)
-            waiting += [(one, way) for one in inner if gc.is_tracked(one)]
+            waiting += zip(filter(gc.is_tracked, inner), repeat(way))
     return found
+
+
+@cache
+def _may_belong_to_a_node(kind: type) -> bool:
+    return not (issubclass(kind, type | ModuleType) or kind.__module__.startswith("tests."))
 
 
 def _held(core: NodeCore) -> dict[str, Any]:
