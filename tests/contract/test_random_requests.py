@@ -10,7 +10,7 @@ from tests.contract.random_requests.play import play
 from tests.leftovers import no_cycles
 from tests.sweeps import IS_WHOLE
 
-BATCHES = [range(first, first + 100) for first in range(0, 2_000, 100)] if IS_WHOLE else [range(15)]
+BATCHES = [range(first, first + 100) for first in range(0, 2_000, 100)] if IS_WHOLE else [range(6)]
 
 
 @pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")

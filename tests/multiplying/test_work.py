@@ -74,8 +74,6 @@ SAMPLE = (
     "plain",
     "ordered",
     "stream",
-    "retaining",
-    "dead letters",
     "consumers",
     "MQTT sessions",
     "bindings",

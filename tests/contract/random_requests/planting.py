@@ -58,8 +58,8 @@ class Planter:
     """Each run gets one exception, at the first site that has had none. `done` has those sites."""
 
     def __init__(self, stride: int = 1) -> None:
-        """Args: stride: only one of so many waits of each file gets exceptions."""
-        self._lines = {file: sorted(lines)[::stride] for file, lines in waits().items()}
+        """Args: stride: only one of so many waits gets exceptions."""
+        self._waits = set(sorted((file, line) for file, lines in waits().items() for line in lines)[::stride])
         self.done: set[Site] = set()
         self._planted: list[Site] = []
         self._closed: list[
@@ -91,7 +91,7 @@ class Planter:
     def _takes(self, sites: Iterable[Site]) -> bool:
         if not self._planted:
             self._planted = [
-                site for site in sites if site not in self.done and site.line in self._lines[site.file]
+                site for site in sites if site not in self.done and (site.file, site.line) in self._waits
             ]
             self.done.update(self._planted)
             return bool(self._planted)

@@ -1,6 +1,7 @@
 """A bridge between two nodes."""
 
 from dataclasses import replace
+from itertools import product
 
 import pytest
 
@@ -98,7 +99,11 @@ def test_a_reconnect_repeats_no_retained_message_and_brings_deletions(sites, ver
 
 @pytest.mark.parametrize("seed", sweep(range(2), sample=[0]))
 @pytest.mark.parametrize(
-    ("fault", "qos"), [("cut", 1), ("cut", 2), ("death", 1), ("death", 2), ("pause", 1), ("pause", 2)]
+    ("fault", "qos"),
+    sweep(
+        product(("cut", "death", "pause"), (1, 2)),
+        sample=[("cut", 2), ("death", 1), ("death", 2), ("pause", 1)],
+    ),
 )
 def test_faults_lose_nothing(fault, qos, seed):
     sites, sent, doubtful = Sites(seed), numbers(600 // qos), 0
