@@ -77,7 +77,7 @@ run: install ## start a cluster of three nodes on this machine
 # Two workers for each core, because many tests wait for a disk, a timer or another process.
 test: export PYTEST_XDIST_AUTO_NUM_WORKERS ?= $(shell expr 2 \* $$(nproc))
 test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds)
-	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
+	$(PYTEST) $(PARALLEL) --no-loadscope-reorder -m "not long" $(ARGS)
 
 # The long integration tests run one at a time: some of them need a quiet machine.
 test-long: export TEST_SWEEPS := 1

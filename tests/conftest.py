@@ -4,6 +4,7 @@ import gc
 import logging
 import os
 import sys
+from collections import Counter
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -51,6 +52,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     if not IS_WHOLE:
         mark_repeats(items)
+
+
+@pytest.hookimpl(tryfirst=True)  # before a worker of xdist reports its tests
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Costly files start first, so that the workers end together. xdist's own order only counts their tests."""
+    if hasattr(session.config, "workerinput"):
+        early = {item.path for item in session.items if item.get_closest_marker("starts_early")}
+        counts = Counter(item.path for item in session.items)
+        session.items.sort(key=lambda item: (item.path not in early, -counts[item.path]))
 
 
 @pytest.hookimpl(trylast=True)

@@ -19,15 +19,37 @@ def sweep(cases: Iterable[T], *, sample: Iterable[T]) -> list[T]:
     return whole if IS_WHOLE else few
 
 
-def mark_repeats(items: Iterable[pytest.Item]) -> None:
-    """Of a test with the mark `each_choice`, mark those combinations `long` that its sample does not need."""
-    tests: dict[str, dict[pytest.Item, set[Hashable]]] = {}
+def mark_repeats(items: list[pytest.Item]) -> None:
+    """Of a test with the mark `rotates` or `each_choice`, mark those cases `long` that its sample does not need."""
+    turns = Counter[Hashable]()
+    for cases in _quick_cases(items, "rotates"):
+        name, count = cases[0].get_closest_marker("rotates").args
+        chosen = {item: id(item.callspec.params.get(name)) for item in cases}
+        values, file = list(dict.fromkeys(chosen.values())), cases[0].path
+        if len(values) > count:
+            kept = {values[(turns[file] + step) % len(values)] for step in range(count)}
+            turns[file] += count
+            _mark_long(item for item in cases if chosen[item] not in kept)
+    for cases in _quick_cases(items, "each_choice"):
+        _mark_long(set(cases).difference(_covering({item: _choices(item) for item in cases})))
+
+
+def _quick_cases(items: list[pytest.Item], mark: str) -> Iterable[list[pytest.Item]]:
+    """For each test that has parameters and this mark."""
+    tests: dict[str, list[pytest.Item]] = {}
     for item in items:
-        if item.get_closest_marker("each_choice") and not item.get_closest_marker("long"):
-            tests.setdefault(item.nodeid.partition("[")[0], {})[item] = _choices(item)
-    for cases in tests.values():
-        for item in cases.keys() - _covering(cases):
-            item.add_marker(pytest.mark.long)
+        if (
+            hasattr(item, "callspec")
+            and item.get_closest_marker(mark)
+            and not item.get_closest_marker("long")
+        ):
+            tests.setdefault(item.nodeid.partition("[")[0], []).append(item)
+    return tests.values()
+
+
+def _mark_long(items: Iterable[pytest.Item]) -> None:
+    for item in items:
+        item.add_marker(pytest.mark.long)
 
 
 def _choices(item: pytest.Item) -> set[Hashable]:
@@ -53,5 +75,5 @@ def seed_batches(*, quick: int, long: int, size: int) -> list[object]:
 
 
 def examples(count: int) -> int:
-    """How many examples Hypothesis draws in this run."""
+    """How many examples Hypothesis or a fuzzer draws in this run."""
     return count if IS_WHOLE else count // 4

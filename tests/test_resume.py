@@ -93,6 +93,7 @@ def run_gate(project, *arguments, failing=""):
     return done.returncode, re.findall(r"^made (?!install)(.+)", done.stdout, re.MULTILINE)
 
 
+@pytest.mark.starts_early
 def test_the_gate_runs_the_named_stages_and_resumes_only_on_the_same_files(project):
     assert run_gate(project, "chek") == (2, [])
     assert run_gate(project, "sim", "check", failing="check") == (1, ["check", "sim"])

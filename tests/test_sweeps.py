@@ -17,6 +17,12 @@ def letter(): ...
 @pytest.mark.each_choice
 @pytest.mark.parametrize(("a", "b"), [(0, 0), (0, 1), (1, 0), (1, 1)])
 def test_sampled(letter, a, b): ...
+
+@pytest.mark.rotates("letter", 1)
+class TestRotation:
+    def test_turn_1(self, letter): ...
+    def test_turn_2(self, letter): ...
+    def test_turn_3(self, letter): ...
 """
 ROWS = ["0-0", "0-1", "1-0", "1-1"]
 
@@ -28,9 +34,7 @@ ROWS = ["0-0", "0-1", "1-0", "1-1"]
         (True, [f"{letter}-{row}" for letter in "xy" for row in ROWS]),
     ],
 )
-def test_each_choice_keeps_each_row_and_each_value(
-    tmp_path: Path, is_whole: bool, expected: list[str]
-) -> None:
+def test_a_sample_keeps_each_row_and_each_value(tmp_path: Path, is_whole: bool, expected: list[str]) -> None:
     (tmp_path / "test_it.py").write_text(TESTS)
     command = [
         sys.executable,
@@ -48,3 +52,4 @@ def test_each_choice_keeps_each_row_and_each_value(
         [*command, tmp_path], cwd=Path(__file__).parents[1], env=environment, text=True
     )
     assert re.findall(r"test_sampled\[(.*)]", listed) == expected
+    assert "".join(re.findall(r"test_turn_.\[(.)]", listed)) == ("xyxyxy" if is_whole else "xyx")

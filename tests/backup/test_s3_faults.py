@@ -16,6 +16,7 @@ from node.backup.targets.target import Target
 from tests.backup.fake_cluster import FakeCluster, Notes, stored_entries
 from tests.backup.flaky_store import Answer, FlakyStore, Request, error
 from tests.forward_proxy import forward_proxy
+from tests.sweeps import sweep
 
 ADDRESS = "s3://bucket/shop"
 FOR_EVER = 10**6
@@ -86,7 +87,7 @@ def test_a_node_waits_for_its_client_longer_than_that_for_the_store() -> None:
     assert STALLED_MS_MAX / 1000 > retries.OUTAGE_S_MAX + 2 * s3_lease.LEASE_S
 
 
-@pytest.mark.parametrize("at", ["locks/", "-entries-", "manifests/"])
+@pytest.mark.parametrize("at", sweep(["locks/", "-entries-", "manifests/"], sample=["-entries-"]))
 def test_a_backup_goes_on_after_minutes(
     store: FlakyStore, cluster: FakeCluster, clock: Clock, at: str
 ) -> None:

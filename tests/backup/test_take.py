@@ -121,6 +121,7 @@ def test_full_parts_that_compress_well_are_not_written_again(folder: Folder) -> 
     assert cluster.backup(folder).groups[1].entries == first.groups[1].entries
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("damage", ["missing", "changed", "cut short"])
 def test_a_damaged_part_is_copied_again(cluster: FakeCluster, target: Target, damage: str) -> None:
     first = cluster.backup(target)

@@ -4,6 +4,8 @@ import os
 from pathlib import Path
 from unittest import mock
 
+import pytest
+
 from integration.harness import wait_for
 from node.config.settings import ConfigError, load
 from tests.compatibility.releases import RELEASES, ROOT
@@ -40,6 +42,7 @@ def test_values_of_settings_stay_accepted() -> None:
     assert refused == []
 
 
+@pytest.mark.starts_early
 def test_routes_fields_and_metrics_stay(tmp_path: Path) -> None:
     """Some fields, such as rates, come only after a node has run for a moment."""
     missing = promised(*SERVED)

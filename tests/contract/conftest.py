@@ -1,4 +1,7 @@
-"""Each test that takes `start` or `broker` runs once for each dialect of each protocol that a node serves."""
+"""Each test that takes `start` or `broker` runs once for each dialect of each protocol that a node serves.
+
+The mark `rotates` leaves some of these runs to `make test-long`.
+"""
 
 import logging
 import re

@@ -12,6 +12,8 @@ from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_pe
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.situations import RESERVE_BYTES, set_alarm
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 SHORTAGES = pytest.mark.parametrize(
     "shortage", [Health.LOW_ON_DISK, Health.LOW_ON_MEMORY], ids=["disk", "memory"]
 )

@@ -2,11 +2,15 @@
 
 from functools import partial
 
+import pytest
+
 from cluster.membership import roster_changes
 from cluster.types import METADATA_GROUP
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
 from tests.node.parts import health_of, known_leader
+
+pytestmark = pytest.mark.rotates("dialect", 2)
 
 
 def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> None:

@@ -7,6 +7,8 @@ from tests.contract.drivers import amqp10
 from tests.contract.fixtures import subscriber_under
 from tests.contract.situations import TRANSACTIONAL
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 __all__ = ["subscriber_under"]
 
 
@@ -40,6 +42,7 @@ def test_acks_make_room_within_the_limit(broker: Broker, subscriber_under, sees)
     sees("`x-max-unacked` holds messages back", subscriber)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("limit", [{"key-max-unacked": 1}, {"key-delivery-rate": "1/m"}], ids=str)
 def test_key_at_its_limit_lets_others_pass(broker: Broker, subscriber_under, sees, limit) -> None:
     has_headers = broker.dialect.column != "MQTT 3.1.1" and broker.dialect.protocol != "toy"

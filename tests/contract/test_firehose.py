@@ -2,12 +2,15 @@
 
 from collections.abc import Callable
 
+import pytest
+
 from node.broker.events import TRACE_EXCHANGE
 from node.broker.metadata import changes
 from tests.contract.broker import USER, VHOST, WITNESS, Broker
 from tests.contract.drivers import amqp091
 
 
+@pytest.mark.rotates("dialect", 2)
 def test_publish_and_delivery_are_copied_once_although_the_copies_are_delivered_too(
     start: Callable[..., Broker],
 ) -> None:

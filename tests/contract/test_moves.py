@@ -17,6 +17,7 @@ def subscribed_uid(broker: Broker) -> int:
     return uids[-1]
 
 
+@pytest.mark.each_choice
 @EACH_HALT
 def test_acks_count_during_a_cutover_and_after_it(start, halt: str) -> None:
     broker = start(shards=2)
@@ -34,6 +35,7 @@ def test_acks_count_during_a_cutover_and_after_it(start, halt: str) -> None:
     assert counts_of(broker, uid) == (0 if broker.dialect.has_topics else 3, 0, 1)
 
 
+@pytest.mark.each_choice
 @TRANSACTIONAL
 @pytest.mark.parametrize("is_during", [False, True])
 @pytest.mark.parametrize("moved", ["acknowledged", "published"])

@@ -24,6 +24,7 @@ def test_random_requests_are_answered_and_leave_nothing(protocol: str, seeds: ra
             raise
 
 
+@pytest.mark.rotates("protocol", 2)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_same_seed_gives_the_same_run(protocol: str) -> None:
     logs: list[list[str]] = [[], []]
@@ -32,6 +33,7 @@ def test_same_seed_gives_the_same_run(protocol: str) -> None:
     assert logs[0] == logs[1] != []
 
 
+@pytest.mark.rotates("protocol", 2)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_clients_and_moves_leave_nothing_to_the_collector(protocol: str) -> None:
     for seed in range(4):

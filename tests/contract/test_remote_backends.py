@@ -12,6 +12,8 @@ from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.remote_backend import EVE, SECRET, URLS, Server, broker, server
 from tests.node.parts import context_of
 
+pytestmark = pytest.mark.rotates("dialect", 1)
+
 __all__ = ["broker", "server"]
 
 TTL_MS = 15_000

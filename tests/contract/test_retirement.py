@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from dataclasses import replace
 
+import pytest
+
 from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
@@ -12,6 +14,8 @@ from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.node.parts import consumers_of, known_leader, requests_of
 from tests.sim.world import SimNode
+
+pytestmark = pytest.mark.rotates("dialect", 2)
 
 
 def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:

@@ -9,6 +9,8 @@ from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 NO_TOPIC = changes.set_topic_permission(0, USER, VHOST, "amq.topic", NONE, ALL)
 DELETIONS = pytest.mark.parametrize(
     "deletion", [changes.delete_user(0, USER), changes.delete_vhost(0, VHOST)], ids=["user", "vhost"]

@@ -18,6 +18,8 @@ from tests.node.parts import context_of, pressure_of, transaction_budget_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 BUDGET_BYTES = 512 << 10
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": BUDGET_BYTES // 2}
 MAIN = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
@@ -37,6 +39,7 @@ def holding(broker: Broker, size_bytes: int) -> Client:
     return client
 
 
+@pytest.mark.each_choice
 @TRANSACTIONAL
 @VHOSTS
 def test_transactions_of_many_small_connections_give_way_to_a_larger_one_of_another_user(

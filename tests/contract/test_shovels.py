@@ -22,6 +22,7 @@ def shovel_with_remote(side, protocol):
     return (site, site.there, site.here) if side == "src" else (site, site.here, site.there)
 
 
+@pytest.mark.each_choice
 @PROTOCOLS
 @pytest.mark.parametrize("shortage", [Health.LOW_ON_DISK, Health.LOW_ON_MEMORY], ids=["disk", "memory"])
 def test_alarm_blocks_a_shovel_until_it_ends(protocol, shortage):
@@ -38,6 +39,7 @@ def test_alarm_blocks_a_shovel_until_it_ends(protocol, shortage):
     assert (site.row["forwarded"], site.row["doubtful"], site.manager.budget.held_bytes) == (20, 0, 0)
 
 
+@pytest.mark.each_choice
 @PROTOCOLS
 @SIDES
 def test_shovel_moves_nothing_without_the_permission_of_its_creator(protocol, side):
@@ -50,6 +52,7 @@ def test_shovel_moves_nothing_without_the_permission_of_its_creator(protocol, si
     assert destination.bodies("out") == numbered(3)
 
 
+@pytest.mark.each_choice
 @PROTOCOLS
 @SIDES
 def test_length_limit_blocks_a_shovel_and_loses_nothing(protocol, side):

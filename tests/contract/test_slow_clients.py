@@ -10,6 +10,8 @@ from tests.contract.driver import Dialect, Message
 from tests.contract.drivers import main_dialects
 from tests.node.parts import session_options_of
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 MIB = 1 << 20
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": 256 << 10}
 """Its budgets for input and output are two of its largest messages."""

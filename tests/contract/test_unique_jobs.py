@@ -9,6 +9,8 @@ from tests.contract.driver import Message
 from tests.contract.drivers import amqp091
 from tests.node.parts import known_leader
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 JOB = {"x-deduplication-header": "page"}
 
 
@@ -28,6 +30,7 @@ def subscribed_worker(broker: Broker, node: int) -> Client:
     return worker
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("has_replica", [True, False], ids=["follower", "relayed"])
 def test_request_after_a_delivery_without_ack_is_not_dropped(start, has_replica: bool) -> None:
     broker = with_unique_queues(start, 4)

@@ -106,6 +106,7 @@ def _record(key: bytes) -> bytes:
     return pack_record("", key.decode(), BasicProperties(), b"")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("place", ["ready", "parked", "retained", "waiting for a retry"])
 @pytest.mark.parametrize("run_count", [1, 2])
 def test_backlog_that_became_ready_in_random_order_is_backfilled_in_pieces(

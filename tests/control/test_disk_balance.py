@@ -196,7 +196,7 @@ def drawn(seed: int) -> Model:
     return model
 
 
-@pytest.mark.parametrize("seed", sweep(range(300), sample=range(12)))
+@pytest.mark.parametrize("seed", sweep(range(300), sample=range(6)))
 def test_any_cluster_comes_to_rest_and_says_why(seed: int) -> None:
     model = drawn(seed)
     assert model.received <= 4 * 3 * sum([each.size_bytes for each in model.backlogs])

@@ -7,6 +7,7 @@ import random
 import pytest
 
 from tests.fuzz.fuzz_codec import SEEDS, fuzz_one
+from tests.sweeps import sweep
 
 
 def changed(stream: bytes, draw: random.Random) -> bytes:
@@ -27,7 +28,7 @@ def changed(stream: bytes, draw: random.Random) -> bytes:
     return bytes(damaged)
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(3)))
 def test_codec_keeps_its_claims_on_random_changes(seed: int) -> None:
     draw = random.Random(seed)
     for _ in range(250):

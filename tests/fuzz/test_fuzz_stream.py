@@ -10,7 +10,12 @@ from tests.protocols.stream import frames
 
 
 @pytest.mark.parametrize(
-    "block", [0, 1, *(pytest.param(block, marks=pytest.mark.long) for block in range(2, 40))]
+    "block",
+    [
+        0,
+        pytest.param(1, marks=pytest.mark.long),
+        *(pytest.param(block, marks=pytest.mark.long) for block in range(2, 40)),
+    ],
 )
 def test_damaged_frames_raise_nothing(block: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if block % 2:

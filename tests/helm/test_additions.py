@@ -134,7 +134,10 @@ def test_no_label_is_written_twice() -> None:
     assert found >= set(places)
 
 
-@pytest.mark.parametrize(("tag", "image"), [("", f"warren@{DIGEST}"), ("0.4.0", f"warren:0.4.0@{DIGEST}")])
+@pytest.mark.parametrize(
+    ("tag", "image"),
+    [pytest.param("", f"warren@{DIGEST}", marks=pytest.mark.long), ("0.4.0", f"warren:0.4.0@{DIGEST}")],
+)
 def test_digest_is_in_every_container(tag: str, image: str) -> None:
     values = f"--set=image.digest={DIGEST},image.tag={tag}"
     rendered = render(*CASES["all"], "--set=cluster.existingSecret=", values)

@@ -21,10 +21,10 @@ MACHINE, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
     [
         (1, 3, "1", 0, 1),
         (3, 3, "0", 1, 0),
-        (4, 5, "2", 1, 1),
+        pytest.param(4, 5, "2", 1, 1, marks=pytest.mark.long),
         (5, 3, "2", 1, 1),
         (5, 5, "30%", 2, 2),
-        (7, 7, "3", 2, 2),
+        pytest.param(7, 7, "3", 2, 2, marks=pytest.mark.long),
     ],
 )
 def test_budget_and_notes_follow_the_failures_that_the_cluster_survives(
@@ -74,7 +74,7 @@ def test_preference_for_zones_is_added_to_the_affinity_of_the_values() -> None:
 
 
 @needs_helm
-@pytest.mark.parametrize(("grace_s", "wait_s"), [(60, "40"), (10, "0")])
+@pytest.mark.parametrize(("grace_s", "wait_s"), [pytest.param(60, "40", marks=pytest.mark.long), (10, "0")])
 def test_wait_before_a_stop_leaves_time_for_the_stop(grace_s: int, wait_s: str) -> None:
     container = install("--set", f"terminationGracePeriodSeconds={grace_s}").pod["containers"][0]
     assert container["lifecycle"]["preStop"]["exec"]["command"][-2:] == ["15672", wait_s]

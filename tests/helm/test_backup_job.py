@@ -13,7 +13,10 @@ pytestmark = needs_helm
 CRON_JOB = "/apis/batch/v1/namespaces/sales/cronjobs/shop-warren-backup"
 
 
-@pytest.mark.parametrize(("values", "deadline_s"), [("", 21600), (",backup.activeDeadlineSeconds=0", None)])
+@pytest.mark.parametrize(
+    ("values", "deadline_s"),
+    [pytest.param("", 21600, marks=pytest.mark.long), (",backup.activeDeadlineSeconds=0", None)],
+)
 def test_job_has_a_deadline(values: str, deadline_s: int | None) -> None:
     job = install("--set", TO_S3 + values).objects["CronJob/shop-warren-backup"]["spec"]["jobTemplate"]
     assert job["spec"].get("activeDeadlineSeconds") == deadline_s

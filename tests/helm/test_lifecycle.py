@@ -22,7 +22,12 @@ def uninstall(server: ApiServer) -> None:
     ("formed", "changed", "text"),
     [
         ("cluster.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
-        ("settings.shards=8", "cluster.shards=16", "cluster.shards is 8 for this cluster"),
+        pytest.param(
+            "settings.shards=8",
+            "cluster.shards=16",
+            "cluster.shards is 8 for this cluster",
+            marks=pytest.mark.long,
+        ),
         ("replicaCount=3", "replicaCount=0,cluster.replicas=5", "cannot change while the cluster is stopped"),
         (
             "settings.peers=a=a:1",

@@ -16,12 +16,12 @@ def auto(**resources: object) -> dict[str, object]:
     ("values", "count"),
     [
         ({}, 1),
-        ({"processes": 3}, 3),
+        pytest.param({"processes": 3}, 3, marks=pytest.mark.long),
         ({"processes": 3, "settings": {"processes": 2}}, 2),
         (auto(), 1),
-        (auto(requests={"cpu": "2500m"}), 2),
+        pytest.param(auto(requests={"cpu": "2500m"}), 2, marks=pytest.mark.long),
         (auto(requests={"cpu": 1}, limits={"cpu": 3.5, "memory": "4Gi"}), 3),
-        (auto(limits={"cpu": "6", "memory": "2Gi"}), 4),
+        pytest.param(auto(limits={"cpu": "6", "memory": "2Gi"}), 4, marks=pytest.mark.long),
         (auto(limits={"cpu": 64, "memory": "64Gi"}), 8),
     ],
 )

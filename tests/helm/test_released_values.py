@@ -10,6 +10,7 @@ import pytest
 from tests.helm.api_server import Json
 from tests.helm.installation import install
 from tests.helm.tool import CHART, helm, needs_helm
+from tests.sweeps import sweep
 
 RECORDED = Path(__file__).parents[1] / "golden/helm/values.txt"
 DEFAULTS = sorted((Path(__file__).parent / "releases").glob("*.yaml"))
@@ -46,7 +47,9 @@ def test_recorded_values_only_grow(request: pytest.FixtureRequest) -> None:
 
 
 @needs_helm
-@pytest.mark.parametrize("defaults", DEFAULTS, ids=lambda path: path.stem)
+@pytest.mark.parametrize(
+    "defaults", sweep(DEFAULTS, sample=[DEFAULTS[0], DEFAULTS[-1]]), ids=lambda path: path.stem
+)
 def test_defaults_of_a_release_give_what_ours_give(defaults: Path, tmp_path: Path) -> None:
     """Both as a values file, and in place of our defaults, which is what `helm upgrade --reuse-values` does."""
     reusing = shutil.copytree(CHART, tmp_path / "warren")

@@ -100,7 +100,7 @@ def test_refused_drain_fails_and_leaves_the_replicas(cluster: Cluster) -> None:
     ("status", "state", "text", "may_grow"),
     [
         (401, {}, "into the Secret mq-auth", True),
-        (503, {}, "answers 503", True),
+        pytest.param(503, {}, "answers 503", True, marks=pytest.mark.long),
         (200, {"is_current": False}, "reaches no majority", True),
         (404, {}, "finish the upgrade", False),
         (200, {"can_change": False}, "finish the upgrade", False),

@@ -38,6 +38,7 @@ def test_new_pods_get_the_new_peers(server: ApiServer) -> None:
     ]
 
 
+@pytest.mark.starts_early
 def test_upgrade_waits_for_the_hook_only_if_it_has_work(server: ApiServer) -> None:
     always = ["pre-upgrade,pre-rollback"]
     helm(*release(server, "install"))
@@ -74,7 +75,9 @@ def test_release_that_never_ran_starts_with_any_size(server: ApiServer) -> None:
     helm(*release(server, "upgrade", "replicaCount=5,cluster.replicas=5"), "--no-hooks")
 
 
-@pytest.mark.parametrize("has_config_map", [True, False], ids=["0.3.0", "0.1.0"])
+@pytest.mark.parametrize(
+    "has_config_map", [True, pytest.param(False, marks=pytest.mark.long)], ids=["0.3.0", "0.1.0"]
+)
 def test_upgrade_from_a_release_comes_before_scaling(server: ApiServer, has_config_map: bool) -> None:
     """New pods would wait for the upgrade of the old ones, and the rolling upgrade for the new pods."""
     helm(*release(server, "install"))

@@ -39,6 +39,7 @@ def test_property_that_a_shovel_sets_is_not_hidden_by_the_original() -> None:
     assert (message.properties.content_type, message.value) == ("c/d", {"a": 1})
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("body", [data_body(b"default"), value_body(b"default")])
 @pytest.mark.parametrize("keys", [{}, {"dest_verbatim": True}, {"dest_publish_properties": {"app_id": "a"}}])
 def test_shovel_keeps_the_default_priority(body, keys) -> None:

@@ -169,7 +169,7 @@ def _blocked_site(room=NO_SPARE, *, auto_delete=False, **keys):
     return site
 
 
-@pytest.mark.parametrize("auto_delete", [False, True])
+@pytest.mark.parametrize("auto_delete", [pytest.param(False, marks=pytest.mark.long), True])
 def test_blocked_links_give_their_memory_to_a_healthy_one_and_lose_nothing(auto_delete):
     site = _blocked_site(auto_delete=auto_delete)
     _publish(site, "in0", MIB, 2)

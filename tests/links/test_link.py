@@ -14,6 +14,8 @@ from node.protocols.amqp091.wire import methods
 from tests.links.queue_to_queue import BODIES, Scene
 from tests.sweeps import sweep
 
+pytestmark = pytest.mark.rotates("either", 1)
+
 
 @pytest.fixture
 def foreign(monkeypatch):

@@ -50,7 +50,7 @@ def test_link_that_waits_for_the_rate_of_its_source_has_not_stalled(monkeypatch)
     assert (scene.a.counts("in"), scene.runner.alarm) == ((1, 0, 1), None)
 
 
-@pytest.mark.parametrize("remedy", ["repair", "pause"])
+@pytest.mark.parametrize("remedy", ["repair", pytest.param("pause", marks=pytest.mark.long)])
 def test_alarm_comes_when_messages_have_waited_for_a_minute(monkeypatch, remedy):
     scene = Scene(monkeypatch, "orders")
     scene.wait(STALLED_S_MAX)

@@ -130,7 +130,7 @@ def test_it_deletes_itself_after_its_count(after, count):
     assert (site.here.bodies("out"), site.here.bodies("in")) == (numbered(count), numbered(20)[count:])
 
 
-@pytest.mark.parametrize(("given_s", "lifetime_s"), [(1, 60), (90, 90)])
+@pytest.mark.parametrize(("given_s", "lifetime_s"), [(1, 60), pytest.param(90, 90, marks=pytest.mark.long)])
 def test_it_deletes_itself_after_its_duration(given_s, lifetime_s):
     site = Site()
     site.here.queue("in", *numbered(5))

@@ -8,6 +8,7 @@ from node.links.amqp.source_lock import CONSUMERS_WAIT_MS_MAX, WAIT_MS_MAX
 from node.protocols.amqp091.wire import methods
 from tests.links.managed import Site, numbered
 from tests.links.streams import crash, write
+from tests.sweeps import sweep
 
 URI = "amqp://guest:guest@there?heartbeat=0"
 """The tests end a frozen connection themselves."""
@@ -46,7 +47,12 @@ def freeze_with_messages(site, steps=0, **keys):
 
 @pytest.mark.parametrize(
     ("keys", "steps"),
-    [({}, 0), ({}, 3), ({"src_uri": TWICE}, 0), *[(MIGRATION, steps) for steps in range(8)]],
+    [
+        ({}, 0),
+        ({}, 3),
+        ({"src_uri": TWICE}, 0),
+        *[(MIGRATION, steps) for steps in sweep(range(8), sample=[0, 3, 7])],
+    ],
 )
 def test_new_owner_waits_until_the_source_has_dropped_the_old_one(site, keys, steps):
     for conn in freeze_with_messages(site, steps, **keys):

@@ -44,6 +44,7 @@ def ready(broker):
     return broker.counts("out")[0]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("stored_by", [Behaviour.RELEASE_0_5, NEWEST])
 @pytest.mark.parametrize("is_published_first", [False, True], ids=["link first", "publisher first"])
 def test_new_messages_arrive_after_the_link_went_back_with_its_stream(
@@ -168,7 +169,7 @@ def test_queue_that_went_back_gives_no_old_name_to_a_new_message():
     assert ready(site.there) == 55
 
 
-@pytest.mark.parametrize("remembered", [1, stream.INCARNATIONS_MAX])
+@pytest.mark.parametrize("remembered", [pytest.param(1, marks=pytest.mark.long), stream.INCARNATIONS_MAX])
 def test_restarts_of_the_source_neither_stop_the_link_nor_repeat(monkeypatch, remembered):
     monkeypatch.setattr(stream, "INCARNATIONS_MAX", remembered + 1)
     site = Site()

@@ -115,7 +115,7 @@ def test_dead_nodes_are_one_alarm_for_people_and_each_kind_for_programs(nodes: i
     assert shown.split("\nalarms\n")[1] == f"  {names}: {status.alarms[0].text}"
 
 
-@pytest.mark.parametrize("route", ["drain", "all-but", "member"])
+@pytest.mark.parametrize("route", ["drain", pytest.param("all-but", marks=pytest.mark.long), "member"])
 def test_drain_that_could_not_end_is_refused_with_what_helps(route: str) -> None:
     watched, dead = with_stopped_shard()
     watched.run(4_000)

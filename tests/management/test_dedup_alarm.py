@@ -8,7 +8,7 @@ from tests.management.watched import Watched
 from tests.sim.steps import client_of, declare
 
 
-@pytest.mark.parametrize("flag", ["durable", "exclusive"])
+@pytest.mark.parametrize("flag", ["durable", pytest.param("exclusive", marks=pytest.mark.long)])
 def test_cap_evicts_ids_before_their_window_ends(flag: str, monkeypatch: pytest.MonkeyPatch) -> None:
     watched = Watched(3)
     client, apis = client_of(watched.cluster, 1), apis_of(watched.cluster)

@@ -1,10 +1,11 @@
-"""Whatever can be created is charged at least the memory that it takes. `pytest -s` prints the table.
+"""Whatever can be created is charged at least the memory that it takes. `TEST_SWEEPS=1 pytest -s` prints the table.
 
 The kinds come from the code's own tables. So a new kind fails here until memory_table.py has a row for it, and that row
 fails until the kind is charged.
 """
 
 import inspect
+import re
 from collections.abc import Iterator
 from functools import cache
 
@@ -21,10 +22,19 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from tests.multiplying.memory_scene import Result, Row, all_charges, measure
 from tests.multiplying.memory_table import rows
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.timeout(600)  # whichever test comes first measures all rows
 
 ROWS = {row.name: row for row in rows()}
+VARIANTS = re.compile(
+    r"(x-.*|direct|fanout) (exchange|binding)|(AMQP-1.0|MQTT.*|STOMP) unacked message|unacked message of a reader"
+    r"|(AMQP-1.0|STOMP-.*) subscription|(colocated|ordered) queue|queue (of RabbitMQ.*|with limits)|topic permission"
+)
+"""These rows repeat the charges of another. The tests below fail if the rest lacks a charge or a class."""
+MEASURED = dict(
+    sweep(ROWS.items(), sample=[each for each in ROWS.items() if not VARIANTS.fullmatch(each[0])])
+)
 BOUNDED_BYTES_MAX = 8 << 20
 """Of all things of a kind that has a bound in place of a charge."""
 
@@ -105,13 +115,14 @@ def fault_of(row: Row, result: Result) -> str:
     return f"it takes {result.measured} bytes, and is charged {charged}" if result.measured > charged else ""
 
 
+@pytest.mark.starts_early
 def test_each_thing_is_charged_what_it_takes() -> None:
     print("\n| one | takes, in bytes | is charged | as |\n|---|---:|---:|---|")
-    for name, row in ROWS.items():
+    for name, row in MEASURED.items():
         measured, charged, _ = result_of(name)
         names = ", ".join(sorted(charged)) or f"nothing: a node has at most {row.bound}"
         print(f"| {name} | {measured:,} | {sum(charged.values()):,} | {names} |")
-    assert {name: fault for name, row in ROWS.items() if (fault := fault_of(row, result_of(name)))} == {}
+    assert {name: fault for name, row in MEASURED.items() if (fault := fault_of(row, result_of(name)))} == {}
 
 
 def test_each_kind_has_a_row() -> None:
@@ -123,14 +134,14 @@ def test_each_kind_has_a_row() -> None:
 
 
 def test_each_class_of_sessions_channels_and_consumers_is_multiplied_by_a_row() -> None:
-    assert set(CLASSES) - set().union(*[result_of(name).classes for name in ROWS]) == set()
+    assert set(CLASSES) - set().union(*[result_of(name).classes for name in MEASURED]) == set()
 
 
 def test_table_fails_without_any_one_charge() -> None:
     """So each charge that a module defines has a row that depends on it."""
 
     def is_missed(what: str) -> bool:
-        results = [(row, result_of(name)) for name, row in ROWS.items()]
+        results = [(row, result_of(name)) for name, row in MEASURED.items()]
         return any(
             fault_of(
                 row,

@@ -71,7 +71,6 @@ def test_command_of_each_row_is_applied_and_accepted_in_some_scene() -> None:
 
 SCENES = [*SHARD_SCENES, *METADATA_SCENES]
 SAMPLE = (
-    "plain",
     "ordered",
     "stream",
     "consumers",
@@ -81,6 +80,7 @@ SAMPLE = (
 )
 
 
+@pytest.mark.starts_early
 @pytest.mark.parametrize(
     "scene",
     sweep(SCENES, sample=[each for each in SCENES if each.name in SAMPLE]),

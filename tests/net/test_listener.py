@@ -383,6 +383,7 @@ SCENARIOS = [
 ]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__.strip("_"))
 def test_sockets(scenario: Callable[[], Awaitable[None]], loop: str) -> None:

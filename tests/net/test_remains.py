@@ -66,6 +66,7 @@ async def broken_while_paused(layers: str, directory: Path) -> AsyncIterator[Ser
         tls.contexts.close()
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("loop", LOOPS)
 @pytest.mark.parametrize("layers", LAYERS)
 def test_unread_bytes_outlast_a_reset_and_obey_the_pause(layers: str, loop: str, tmp_path: Path) -> None:

@@ -43,6 +43,7 @@ class Resyncing(Damaged):
             self.run(1_000)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_disk_full", [False, True])
 @pytest.mark.parametrize("reader", [1, 2], ids=["by this node", "by a peer"])
 def test_quarantine_stays_if_no_poll_saw_that_its_entry_was_given_up(

@@ -25,6 +25,12 @@ FOUND = re.findall(r"(?m)^(?!#| )(\S+) (\S+) (\d+) (.*)\n(?: +(\S+))?", SEEDS_FI
 RECORDED = [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND]
 QUICK_TO_FIND = {(where, 0) for where in ("cluster", "core", "replica", "upgrade")}
 """These planted bugs show in every run of the tests that the simulations still find any."""
+SCRIPTED = [*((each, 1) for each in SCRIPTS), ("repeats", 2)]
+LONG_SCRIPTS = {
+    *("backlogs", "drain", "idle", "outage", "removed", "restart", "stale", "stall"),
+    *("late-copies", "late-values", "pulls", "repeats", "succession", "wills"),
+}
+"""Their subjects have quick tests among the scenarios or those of a protocol."""
 
 
 @pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8]))
@@ -33,7 +39,8 @@ def test_nothing_is_violated_whatever_fails(seed: int) -> None:
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1]))
+@pytest.mark.long  # `make sim` runs this mode in CI
+@pytest.mark.parametrize("seed", range(1, LIVENESS_SEEDS + 1))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
     report = fixed(seed, "liveness", events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
@@ -54,7 +61,9 @@ def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     assert is_covered, changes
 
 
-@pytest.mark.parametrize(("script", "seed"), [*((each, 1) for each in SCRIPTS), ("repeats", 2)])
+@pytest.mark.parametrize(
+    ("script", "seed"), sweep(SCRIPTED, sample=[each for each in SCRIPTED if each[0] not in LONG_SCRIPTS])
+)
 def test_nothing_is_violated_in_a_scripted_run(script: str, seed: int) -> None:
     report = SCRIPTS[script](seed).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
@@ -77,15 +86,16 @@ def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
     assert [bug for *_, bug, keeper in FOUND if keeper not in known and not bug.startswith("sim: ")] == []
 
 
-@pytest.mark.parametrize("seed", sweep([7, 8, 13, 35], sample=[35]))
+@pytest.mark.starts_early
+@pytest.mark.parametrize("seed", sweep([4, 7, 8, 13, 35], sample=[4]))
 def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
-    """Twice here, and once each under two orders of hashes."""
+    """Twice here, and in new processes under other orders of hashes."""
     digests = {digest(Case("swarm", "safety", seed).run(keep_trace=True).trace) for _ in range(2)}
     command = (
         "from tests.sim.swarm import run; from tests.sim.trace import digest;"
         f"print(digest(run({seed}, keep_trace=True).trace))"
     )
-    for hash_seed in ("1", "2"):
+    for hash_seed in sweep(["1", "2"], sample=["1"]):
         environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
         process = subprocess.run(
             [sys.executable, "-c", command], env=environment, capture_output=True, text=True, check=True

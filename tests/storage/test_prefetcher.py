@@ -134,7 +134,10 @@ def test_missing_entry_is_reported_by_a_cold_store(reader: Reader) -> None:
 
 
 @pytest.mark.usefixtures("thrashing")
-@pytest.mark.parametrize("byte", [b"", b"\0", b"\3", b"\xff"])
+@pytest.mark.parametrize(
+    "byte",
+    [b"", pytest.param(b"\0", marks=pytest.mark.long), pytest.param(b"\3", marks=pytest.mark.long), b"\xff"],
+)
 def test_entry_is_read_if_the_thread_cannot_parse_a_page(
     reader: Reader, monkeypatch: pytest.MonkeyPatch, byte: bytes
 ) -> None:

@@ -22,6 +22,7 @@ from node.storage.scrub.tables import check_table, table_names
 from tests.storage.conftest import FIRST, Harness, entries, entry
 from tests.storage.contents import fill, filled, flush
 from tests.storage.damage import flip, flip_all
+from tests.sweeps import sweep
 
 __all__ = ["filled"]
 
@@ -163,7 +164,7 @@ def test_log_that_outgrows_the_scrub_does_not_keep_it(filled: Harness) -> None:
     assert check_table(filled.environment, rest, 1).rest is None
 
 
-@pytest.mark.parametrize("engine", [0, 1])
+@pytest.mark.parametrize("engine", sweep([0, 1], sample=[1]))
 def test_nothing_that_a_store_does_looks_like_damage(tmp_path: Path, monkeypatch, engine) -> None:
     monkeypatch.setattr(lmdb, "open", partial(lmdb.open, lib_version=engine))
     harness, draw, passes = Harness(tmp_path / "data"), random.Random(engine), []

@@ -59,7 +59,7 @@ class Twins:
         assert_alike(self.harness.store, self.disk)
 
 
-@pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=[0]))
 def test_store_and_simulated_disk_do_the_same(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

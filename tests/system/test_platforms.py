@@ -37,7 +37,7 @@ def run_on(system: str, missing: list[str], *arguments: str) -> subprocess.Compl
 @pytest.mark.parametrize(
     ("system", "name", "missing", "command"),
     [
-        ("darwin", "macOS", [], "dev"),
+        pytest.param("darwin", "macOS", [], "dev", marks=pytest.mark.long),
         ("darwin", "macOS", [], "serve"),
         ("win32", "Windows", ["fcntl"], "dev"),
     ],

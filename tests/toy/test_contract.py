@@ -12,15 +12,19 @@ from tests.contract.fixtures import (
     limited,  # noqa: F401
     subscriber_under,  # noqa: F401
 )
+from tests.sweeps import sweep
 from tests.toy import core, session
 from tests.toy.contract import (
     copies_of,
     dialect,  # noqa: F401
 )
 
+FILES = sorted(Path(table.__file__).parent.glob("test_*.py"))
+SAMPLE = ("test_alarms", "test_limits", "test_logins", "test_monitoring", "test_permissions")
+
 globals().update(
     copy
-    for file in sorted(Path(table.__file__).parent.glob("test_*.py"))
+    for file in sweep(FILES, sample=[each for each in FILES if each.stem in SAMPLE])
     if file.stem != "test_registration"  # it has no client: it compares the product's tables
     if file.stem != "test_remote_backends"  # it has a `broker` of its own, and so a module here
     for copy in copies_of(file.stem).items()

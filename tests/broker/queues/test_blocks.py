@@ -92,7 +92,7 @@ def random_history(seed: int) -> Driver:
     return driver
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_replicas_agree_however_their_runs_are_packed(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """No block is saved before all members can read it, and a deleted queue leaves no row of either form."""
     use_tiny_blocks(monkeypatch)

@@ -83,6 +83,7 @@ def test_oldest_waiting_message_may_be_read_ahead() -> None:
     assert driver.machine.first_waiting(7)[0] == first + 2
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("place", [5, 20, 100, 200, 290])
 @pytest.mark.parametrize("first", [0, 30, 150, 250])
 def test_browse_resumes_where_it_was_when_messages_are_removed(first: int, place: int) -> None:

@@ -12,11 +12,12 @@ from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import HEADER_BYTES, Driver
 from tests.broker.queues.random_log import random_log
 from tests.broker.queues.whole_state import state_bytes
+from tests.sweeps import sweep
 
 ALL = 1000
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(3)))
 def test_checksum_is_the_same_after_a_restart(seed: int) -> None:
     """Saved runs stay packed, consumers and queues stand in another order: none of this is state."""
     driver = Driver()
@@ -31,7 +32,7 @@ def test_checksum_is_the_same_after_a_restart(seed: int) -> None:
     assert first == second == third
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(3)))
 def test_checksum_shows_that_one_command_was_left_out(seed: int) -> None:
     """Whatever the command was, if it made a difference."""
     driver = Driver()

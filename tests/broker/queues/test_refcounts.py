@@ -13,6 +13,7 @@ from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, PLAIN_TRAITS, Run
 from tests.broker.queues.tiny_blocks import use_tiny_blocks
 from tests.counting import counted
+from tests.sweeps import sweep
 
 
 def queue_of(runs: list[Run]) -> Queue:
@@ -22,7 +23,7 @@ def queue_of(runs: list[Run]) -> Queue:
     return queue
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=range(3)))
 def test_live_entry_never_counts_as_dead_and_each_dead_one_is_reported(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

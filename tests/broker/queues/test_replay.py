@@ -460,7 +460,7 @@ def test_exclusive_queue_retains_nothing():
     assert not Scene(exclusive=True).handle(1).machine.live()
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_random_replays_deliver_what_was_acked_in_their_periods(seed):
     rng = random.Random(seed)
     scene = Scene(**[{}, {"x_max_priority": 3}, {"x_max_length_bytes": 9999}][seed % 3])

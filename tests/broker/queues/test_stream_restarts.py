@@ -70,7 +70,7 @@ def draw(rng, scene, revision):
     )
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=[0, 1]))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_a_restart_changes_nothing(seed, monkeypatch):
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", (1, 4, 100)[seed % 3])
     monkeypatch.setattr(history, "BLOCK_RUNS", 3)

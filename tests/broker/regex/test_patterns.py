@@ -83,7 +83,7 @@ def test_pattern_is_read_as_people_write_it(pattern: str, names: list[str], othe
     assert [name for name in (*names, *others) if matches(pattern, name)] == names
 
 
-@pytest.mark.parametrize("before", ["", "^", "(?i)"])
+@pytest.mark.parametrize("before", ["", pytest.param("^", marks=pytest.mark.long), "(?i)"])
 def test_plain_text_may_be_as_long_as_a_pattern(before: str) -> None:
     """Many patterns are only the name of one queue, or the start of some."""
     text = ("payments.of-the_quick-brown.fox-jumps-over.42-lazy-dogs" * 40)[: PATTERN_SIZE_MAX - len(before)]

@@ -15,6 +15,7 @@ from node.broker.topics.names import (
     topic_of,
 )
 from node.broker.topics.topic_tree import TopicTree
+from tests.sweeps import sweep
 
 LEVELS = ["a", "a", "b", "ab", "a.b", "", "$s", "*", "é"]
 
@@ -44,7 +45,7 @@ def in_order(topics):
     return sorted(topics, key=lambda topic: topic.split("/"))
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", sweep(range(20), sample=range(7)))
 def test_the_trie_finds_the_filters_that_the_model_finds(seed):
     rng = random.Random(seed)
     levels = rng.sample(LEVELS, rng.randint(1, 4))
@@ -90,7 +91,7 @@ def changing_trees(rng, levels):
         yield tree, model
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", sweep(range(20), sample=range(7)))
 def test_the_tree_finds_the_topics_that_the_model_finds_from_any_position(seed):
     rng = random.Random(seed)
     levels = rng.sample(LEVELS, rng.randint(1, 4))

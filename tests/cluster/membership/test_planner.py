@@ -203,7 +203,7 @@ def test_large_shards_are_not_copied_for_fewer_copysets() -> None:
     assert refined(before, size_bytes=1 << 30) == before
 
 
-@pytest.mark.parametrize("seed", sweep(range(40), sample=range(10)))
+@pytest.mark.parametrize("seed", sweep(range(40), sample=range(4)))
 def test_no_node_ever_has_two_votes_in_a_group(seed: int) -> None:
     rng = random.Random(seed)
     roster = roster_of(1, rng.choice((1, 4, SHARDS)))

@@ -112,7 +112,7 @@ def test_new_process_of_a_peer_knows_nothing_until_it_says_so() -> None:
     assert host.peers[2].version == 0
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[3, 4]))
+@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[3]))
 def test_members_agree_whatever_is_upgraded_when(seed: int) -> None:
     """Programs are exchanged, and taken back, while nodes fail."""
     assert failure(seed) == ""

@@ -335,7 +335,7 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
         assert all(not passed for left, passed in reports if left)
 
 
-@pytest.mark.parametrize("seed", sweep(range(int(os.environ.get("HOST_SEEDS", "15"))), sample=[2, 12]))
+@pytest.mark.parametrize("seed", sweep(range(int(os.environ.get("HOST_SEEDS", "15"))), sample=[12]))
 def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Crashes, pauses, cuts, losses and small checkpoints: never twice, never out of order, never different."""
     import cluster.replication.compactor

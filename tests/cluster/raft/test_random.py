@@ -9,7 +9,7 @@ SEEDS = 60
 EVENTS = 3000
 
 
-@pytest.mark.parametrize("seed", sweep(range(SEEDS), sample=range(15)))
+@pytest.mark.parametrize("seed", sweep(range(SEEDS), sample=range(8)))
 def test_group_stays_safe_and_gets_on(seed: int) -> None:
     """Under loss, disorder, power cuts and changes nothing committed is lost; calm brings progress."""
     simulation = Simulation(seed)

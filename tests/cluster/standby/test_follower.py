@@ -56,6 +56,7 @@ def test_stream_that_breaks_at_any_byte_leaves_the_last_instant() -> None:
     assert sum(map(len, copy.entries.values())) == 1
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(
     "failing", ["begin", "stage_rows", "stage_dead", "put_entries", "commit", "delete_dead"]
 )

@@ -28,7 +28,15 @@ def messages(bodies, **sections):
     return [encode_message(Message(body=data_body(body), **sections)) for body in bodies]
 
 
-@pytest.mark.parametrize(("credit", "window"), [(1, 100), (3, 100), (100, 2), (2, 1)])
+@pytest.mark.parametrize(
+    ("credit", "window"),
+    [
+        (1, 100),
+        pytest.param(3, 100, marks=pytest.mark.long),
+        (100, 2),
+        pytest.param(2, 1, marks=pytest.mark.long),
+    ],
+)
 def test_little_credit_that_comes_late_only_slows_it(credit, window):
     site, peer = site_with(credit=credit, window=window, delay_ticks=2)
     bodies = [body * (1 + 600 * (at % 3)) for at, body in enumerate(numbered(10))]
@@ -89,6 +97,7 @@ def test_link_that_is_detached_at_once_backs_off():
     assert "Idle?timeout" in site.row["last_error"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("settles", [True, False])
 @pytest.mark.parametrize(
     "outcome", [p.RELEASED, p.Modified(), p.Rejected(p.Error("com.microsoft:server-busy"))]

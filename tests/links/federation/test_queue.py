@@ -55,7 +55,9 @@ def test_a_fast_consumer_is_not_bound_by_its_prefetch(net, pair):
     assert worker.numbers() == list(range(1_000))
 
 
-@pytest.mark.parametrize(("prefetch", "rounds"), [(1, 1), (1, 20), (10, 3)])
+@pytest.mark.parametrize(
+    ("prefetch", "rounds"), [pytest.param(1, 1, marks=pytest.mark.long), (1, 20), (10, 3)]
+)
 def test_messages_do_not_bounce_between_busy_sides(net, pair, prefetch, rounds):
     a, b = pair
     count = 30 * prefetch * rounds

@@ -102,7 +102,7 @@ def test_a_reconnect_repeats_no_retained_message_and_brings_deletions(sites, ver
     ("fault", "qos"),
     sweep(
         product(("cut", "death", "pause"), (1, 2)),
-        sample=[("cut", 2), ("death", 1), ("death", 2), ("pause", 1)],
+        sample=[("cut", 2), ("death", 2), ("pause", 1)],
     ),
 )
 def test_faults_lose_nothing(fault, qos, seed):
@@ -204,6 +204,7 @@ def test_a_bridge_joins_two_vhosts(sites):
     assert (sites.near.topics, other.topics) == (["in"], ["out"])
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("cure", ["permissions", "drop"])
 def test_a_refused_message_waits_and_the_other_direction_goes_on(sites, cure, qos):

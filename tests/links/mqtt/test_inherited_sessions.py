@@ -14,6 +14,7 @@ from tests.protocols.mqtt import client as wire
 VERSIONS = pytest.mark.parametrize("version", ["5", "3.1.1"])
 
 
+@pytest.mark.each_choice
 @VERSIONS
 @pytest.mark.parametrize("name", ["old", "new"])
 @pytest.mark.parametrize("is_reachable", [True, False])

@@ -75,6 +75,7 @@ def test_packets_for_an_earlier_owner_do_no_harm():
     assert ([each.kind for each in puppet.take()], sites.status.state) == (["PUBCOMP"], State.RUNNING)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("on_refusal", ["wait", "drop"])
 @pytest.mark.parametrize(
     ("name", "size_bytes", "text"),

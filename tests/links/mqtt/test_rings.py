@@ -82,7 +82,7 @@ def test_an_application_can_send_the_same_message_back_and_forth():
     assert (mesh.counts, mesh.dropped, properties) == ([4, 4], [0], OWN)
 
 
-@pytest.mark.parametrize("changed", ["topic", "payload"])
+@pytest.mark.parametrize("changed", [pytest.param("topic", marks=pytest.mark.long), "payload"])
 def test_a_reply_that_copies_the_hops_is_a_new_message(changed):
     """So do the clients of other brokers, which get the property."""
     mesh, properties, rounds = Mesh(("a", "b", topic())), OWN, topics.HOPS_MAX

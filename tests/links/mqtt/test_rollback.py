@@ -13,6 +13,7 @@ from tests.node.single_node import SHARD
 from tests.sweeps import sweep
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("side", ["near", "far"])
 @pytest.mark.parametrize("packets", sweep(range(10), sample=[3, 4]))
 def test_new_messages_cross_whichever_packet_ids_were_open(side, packets):

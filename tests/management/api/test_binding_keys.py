@@ -26,6 +26,7 @@ def _listed(api: ApiDriver) -> list[str]:
     return [each["properties_key"] for each in api("GET", PATH).json]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("arguments", [{}, {"n": 1}])
 @pytest.mark.parametrize(
     "key", ["", "#", "a.*", "a b", "a+b c", "a/b?c", "%23", "9%", "~", "a~", "a~abcdef", "köln"]

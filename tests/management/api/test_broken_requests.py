@@ -59,6 +59,7 @@ async def sends_garbage_after_a_request(client: Client) -> None:
     await client.send("garbage\r\n\r\n")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_reset", [False, True], ids=["closes", "resets"])
 @pytest.mark.parametrize(
     "behave",

@@ -16,6 +16,7 @@ from yarl import URL
 from node.management.http.server import build
 from tests.management.api.client import ApiDriver
 from tests.management.api.stored_state import assert_export_imports, nested
+from tests.sweeps import examples
 
 LOGIN = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
 SEEDS = int(os.environ.get("ODD_SEEDS", "1"))
@@ -86,7 +87,7 @@ def requests(rng: random.Random, openapi: Any, definitions: Any) -> Iterator[tup
             )
             names = [part[1:-1] for part in template.split("/") if part.startswith("{")]
             words = [each["name"] for each in operation["parameters"]]
-            for _ in range(12 if schema else 2):
+            for _ in range(examples(12) if schema else 2):
                 parts = {name: USUAL.get(name, "n") for name in names}
                 query, body = "", usual_body(schema, definitions)
                 where = rng.choice(

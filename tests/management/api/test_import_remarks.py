@@ -237,6 +237,7 @@ def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
     ]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("path", ["definitions", "definitions/%2F"])
 def test_a_form_is_imported(api: ApiDriver, path: str, encoding: str) -> None:

@@ -14,6 +14,7 @@ from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
 from tests.management.api.simulated import SimulatedApi
 from tests.sim.cutovers import cutover
 from tests.sim.steps import client_of, record_of, step, until, wait
+from tests.sweeps import sweep
 
 STREAM = {"x-queue-type": "stream"}
 MESSAGES = f"{QUEUE}/messages"
@@ -67,7 +68,7 @@ def cursors_of(api: SimulatedApi, count: int) -> list[str]:
     return cursors
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sweep(KINDS, sample=["by key", "stream"]))
 def test_ids_and_cursors_mean_the_same_after_each_move(kind: str) -> None:
     site, chance, cursors = Site(KINDS[kind], nodes=4 if kind == "plain" else 3), random.Random(1), []
     for _ in range(0 if kind == "stream" else 1 if kind == "by key" else 16):
@@ -147,7 +148,9 @@ def events_of(site: Site, message_id: str) -> list[str]:
     return [each["event"] for each in trace["events"] if each["queue"]]
 
 
-@pytest.mark.parametrize("arguments", [{}, STREAM], ids=["queue", "stream"])
+@pytest.mark.parametrize(
+    "arguments", [{}, pytest.param(STREAM, marks=pytest.mark.long)], ids=["queue", "stream"]
+)
 def test_timelines_go_on_in_the_next_shards(arguments: dict[str, str]) -> None:
     site = Site(arguments, nodes=4)
     client = client_of(site.cluster, 4)

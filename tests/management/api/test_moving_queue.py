@@ -63,7 +63,9 @@ def moments(site: Site) -> Iterator[None]:
             site.rest()
 
 
-@pytest.mark.parametrize("arguments", [{}, STREAM], ids=["queue", "stream"])
+@pytest.mark.parametrize(
+    "arguments", [{}, pytest.param(STREAM, marks=pytest.mark.long)], ids=["queue", "stream"]
+)
 def test_statistics_count_a_backlog_once_at_each_moment(arguments: dict[str, str]) -> None:
     def read() -> list[object]:
         totals, queue = site.api("GET", "overview").json["queue_totals"], site.api("GET", QUEUE).json

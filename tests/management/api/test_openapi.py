@@ -79,7 +79,8 @@ def large(schema: Any) -> Any:
 
 
 LARGE = [
-    (method, path, name)
+    # Each change needs a node of its own, and the reads decode the same names.
+    pytest.param(method, path, name, marks=[pytest.mark.long] * (name == "%FF" and method != "get"))
     for path, item in PATHS.items()
     for method in item
     if method.upper() in METHODS

@@ -91,7 +91,9 @@ def test_sums_of_metrics_over_all_nodes_count_each_message_once(cluster: Cluster
     assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
 
 
-@pytest.mark.parametrize("part_bytes_max", [300, remote_search.RESPONSE_BYTES_MAX])
+@pytest.mark.parametrize(
+    "part_bytes_max", [300, pytest.param(remote_search.RESPONSE_BYTES_MAX, marks=pytest.mark.long)]
+)
 def test_browsing_gives_the_same_pages(
     cluster: Cluster, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

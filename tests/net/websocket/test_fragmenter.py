@@ -7,11 +7,12 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
 from node.net.websocket.transport import Fragmenter
+from tests.sweeps import sweep
 
 SIZES = (0, 1, 5, 125, 126, 127, 1000, 65535, 65536, 70001)
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", sweep(range(30), sample=range(10)))
 def test_any_split_gives_the_same_payloads_and_pings(seed: int) -> None:
     rng, stream, sent, pings, is_inside = random.Random(seed), b"", b"", [], False
     for _ in range(12):

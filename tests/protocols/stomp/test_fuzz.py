@@ -91,7 +91,7 @@ def test_any_bytes_mean_the_same_however_they_are_cut_and_can_be_delivered(seed:
     assert delivered > 100
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=range(3)))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_random_frames_get_true_receipts_in_order_and_leave_nothing_behind(broker: Broker, seed: int) -> None:
     """Only this test's numbered messages go to the queue `kept`, which nobody consumes until the end."""
     rng, clients = Random(seed), [Client(broker).log_in() for _ in range(3)]

@@ -199,7 +199,12 @@ async def test_next_process_goes_on_only_if_the_primary_is_still_retired(
 
 @pytest.mark.parametrize(
     ("owner", "step"),
-    [(DiskCopy, "seal"), (DiskCopy, "hand_over"), (restored_store, "discard"), (restored_store, "activate")],
+    [
+        (DiskCopy, "seal"),
+        (DiskCopy, "hand_over"),
+        pytest.param(restored_store, "discard", marks=pytest.mark.long),
+        (restored_store, "activate"),
+    ],
 )
 @in_loop
 async def test_committed_promotion_is_finished_by_the_next_process_without_the_primary(

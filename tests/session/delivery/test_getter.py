@@ -42,7 +42,7 @@ def test_declaration_on_another_connection_counts_no_held_message() -> None:
         assert ready_count(watched(broker)) == PUBLISHED - size
 
 
-@pytest.mark.parametrize("is_same_channel", [True, False])
+@pytest.mark.parametrize("is_same_channel", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_purge_counts_no_held_message(*, is_same_channel: bool) -> None:
     for size in BATCH_SIZES:
         broker = Loopback()

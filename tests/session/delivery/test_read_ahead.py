@@ -226,6 +226,7 @@ def test_next_single_active_consumer_begins_with_the_message_that_the_last_one_h
     assert second.read() == [(2, True), (3, False), (4, False)]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("no_ack", [False, True])
 @pytest.mark.parametrize(
     "ending", [m.BasicCancel("first"), m.ChannelClose(200, "", 0, 0)], ids=["cancel", "close"]
@@ -387,7 +388,7 @@ def test_recovered_messages_of_two_consumers_under_one_limit_come_next() -> None
     assert worker.client.take_methods() == [m.BasicRecoverOk()]
 
 
-@pytest.mark.parametrize("count", [1, 2], ids=["one of two", "both"])
+@pytest.mark.parametrize("count", [1, pytest.param(2, marks=pytest.mark.long)], ids=["one of two", "both"])
 def test_returned_message_does_not_push_others_over_the_limit_of_length(count: int) -> None:
     """The others wait for a full socket, and they are more than one entry can assign again."""
     end = engine.ASSIGN_SLICES_MAX + 50

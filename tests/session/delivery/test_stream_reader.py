@@ -223,7 +223,7 @@ def test_filter_passes_over_lost_messages() -> None:
     assert offsets(reading) == [3]
 
 
-@pytest.mark.parametrize("seed", sweep(range(12), sample=range(3)))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=range(2)))
 def test_named_reader_gets_each_match_once_through_rewinds_and_restarts(broker: Loopback, seed: int) -> None:
     rng, client, values, got = Random(seed), writer(broker, 7), "", []
     no_ack, wanted = seed % 4 == 0, ["a"] if seed % 3 else None

@@ -95,6 +95,7 @@ def _stream_of_single_runs(broker: Loopback) -> None:
         client.publish("s", b"m")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("cluster", [Loopback, RemoteShards])
 @pytest.mark.parametrize(
     "options",

@@ -15,6 +15,7 @@ from tests.sim.faults.scripted import cut
 from tests.sim.scenarios.moving import arrive, begin, holders, with_queue
 from tests.sim.scenarios.twin_queues import COUNT, DELAY_MS, KINDS, TWINS, filled
 from tests.sim.steps import client_of, record_of, step, until, wait
+from tests.sweeps import sweep
 
 
 @pytest.fixture(autouse=True)
@@ -50,7 +51,7 @@ def copied_bytes(cluster: SimCluster, target: int) -> int:
     return sum(copy.head.size_bytes for copy in incoming.by_uid.values())
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sweep(KINDS, sample=["priorities", "by key", "stream"]))
 def test_moved_queue_delivers_what_its_twin_does(kind):
     cluster = filled(KINDS[kind], has_delays=True)
     acked = [

@@ -130,7 +130,7 @@ def test_node_that_is_low_on_disk_holds_nothing_for_another() -> None:
     assert messages_in(finish(cluster, 1, begin(cluster, 1))) == count
 
 
-@pytest.mark.parametrize("fate", ["has stopped", "does not answer"])
+@pytest.mark.parametrize("fate", [pytest.param("has stopped", marks=pytest.mark.long), "does not answer"])
 def test_holder_that_goes_away_ends_the_backup_with_one_line(fate: str) -> None:
     cluster, _ = spread()
     backup, holder = cut_at(cluster, 1)

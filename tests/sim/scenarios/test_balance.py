@@ -12,6 +12,7 @@ from node.control.usage_reports import DiskGauges
 from tests.node.parts import host_of, known_leader
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.steps import placed, step
+from tests.sweeps import sweep
 
 GIB = 1 << 30
 
@@ -66,7 +67,7 @@ def test_drain_waits_for_room_and_says_so() -> None:
     assert 4 not in cluster.roster.members
 
 
-@pytest.mark.parametrize("nodes", [1, 2, 3])
+@pytest.mark.parametrize("nodes", sweep([1, 2, 3], sample=[2]))
 def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
     cluster = placed(nodes, 4)
     for name in ("n1+2", "n1+3"):

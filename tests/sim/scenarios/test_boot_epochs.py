@@ -16,6 +16,7 @@ def run(cluster: SimCluster, time_ms: int) -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + time_ms)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_blank", [True, False])
 @pytest.mark.parametrize(("nodes", "only_in_shard"), [(3, False), (5, True)])
 def test_node_serves_after_a_process_with_a_higher_boot_epoch(

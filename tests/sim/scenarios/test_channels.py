@@ -35,7 +35,7 @@ def _depths(cluster: SimCluster, client: SimClient, *queues: str) -> list[int]:
     return [reply.message_count for reply in replies if isinstance(reply, methods.QueueDeclareOk)]
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1, 4]))
+@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1]))
 def test_commit_is_answered_though_a_leader_goes_and_is_done_once(seed: int) -> None:
     """The commands of a commit are one piece of a stream, and apply counts: nothing is lost or doubled."""
     cluster = ready_cluster(seed)
@@ -94,7 +94,7 @@ def test_reply_finds_its_requester_on_any_node() -> None:
     assert [event.body for event in received] == [b"from 1", b"from 2", b"from 3"]
 
 
-@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("node", sweep([1, 2], sample=[2]))
 def test_requester_that_has_gone_is_not_declared(node: int) -> None:
     """Also after the repairs that compare a node's memory with the metadata."""
     cluster = ready_cluster()

@@ -12,7 +12,10 @@ from tests.sim.steps import ready_cluster, step
 from tests.sim.world import SimNode
 
 
-@pytest.mark.parametrize(("producer", "consumer"), [(1, 2), (2, 3), (3, 1), (1, 1)])
+@pytest.mark.parametrize(
+    ("producer", "consumer"),
+    [(1, 2), pytest.param(2, 3, marks=pytest.mark.long), pytest.param(3, 1, marks=pytest.mark.long), (1, 1)],
+)
 def test_publish_on_one_node_consume_on_another(producer: int, consumer: int) -> None:
     """Every ordered pair of nodes serves a queue declared on either."""
     cluster = ready_cluster()

@@ -58,7 +58,7 @@ def test_queues_that_are_declared_at_once_through_different_nodes_share_a_shard(
     assert len(shards_of(cluster)) == 1
 
 
-@pytest.mark.parametrize(("nodes", "largest"), [(3, 2), (5, 3)])
+@pytest.mark.parametrize(("nodes", "largest"), [(3, 2), pytest.param(5, 3, marks=pytest.mark.long)])
 def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes, largest):
     cluster = started(nodes, nodes)
     until(cluster, cluster.is_placed)

@@ -51,7 +51,7 @@ def test_rate_holds_while_all_nodes_follow_clocks_that_were_set(nodes: int, flag
     assert 385 <= steadily_received_in(cluster, client, 4_000) <= 415
 
 
-@pytest.mark.parametrize("jump_ms", [HOUR, -HOUR])
+@pytest.mark.parametrize("jump_ms", [HOUR, pytest.param(-HOUR, marks=pytest.mark.long)])
 def test_rate_holds_after_all_nodes_restart_with_other_clocks(jump_ms: int) -> None:
     cluster = started(shards=1)
     filled(cluster, "100/s", durable=True)
@@ -64,7 +64,7 @@ def test_rate_holds_after_all_nodes_restart_with_other_clocks(jump_ms: int) -> N
     assert 385 <= steadily_received_in(cluster, client_of(cluster, 1), 4_000) <= 405
 
 
-@pytest.mark.parametrize("error_ms", [HOUR, -HOUR, SKEW_TOLERANCE_MS])
+@pytest.mark.parametrize("error_ms", [HOUR, -HOUR, pytest.param(SKEW_TOLERANCE_MS, marks=pytest.mark.long)])
 def test_rate_holds_under_a_leader_with_a_wrong_clock(error_ms: int) -> None:
     (leader,) = [node for node, each in started(shards=1).replicas(1).items() if each.leads]
     cluster = SimCluster(1, shards=1, walls_ms={1: 0, 2: 0, 3: 0} | {leader: error_ms})
@@ -73,7 +73,7 @@ def test_rate_holds_under_a_leader_with_a_wrong_clock(error_ms: int) -> None:
     assert 390 <= steadily_received_in(cluster, filled(cluster, "100/s", durable=True), 4_000) <= 410
 
 
-@pytest.mark.parametrize("is_source_ahead", [True, False])
+@pytest.mark.parametrize("is_source_ahead", [True, pytest.param(False, marks=pytest.mark.long)])
 def test_rate_holds_through_a_move_between_shards_whose_times_differ(is_source_ahead: bool) -> None:
     cluster = started(shards=2)
     client, source = filled(cluster, "100/s", durable=True), record_of(cluster).group

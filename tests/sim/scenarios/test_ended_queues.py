@@ -206,6 +206,7 @@ def test_message_that_was_due_before_its_queue_expired_is_a_dead_letter_after_an
     assert bodies_of(reader) == [b"delayed"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("node", [1, 2])
 @pytest.mark.parametrize("is_exclusive", [False, True])
 @pytest.mark.parametrize("leave", ["cancel", "channel", "connection", "socket"])

@@ -177,13 +177,10 @@ FAULTS = [
 ]
 SAMPLE = [
     ("messages", kill, "source"),
-    ("rows", fill, "target"),
-    ("stop", partition, "target"),
     ("seal", stall, "source"),
     ("seal", cut_between_leaders, "source"),
     ("seal", fill, "target"),
     ("last round", partition, "source"),
-    ("import", kill, "source"),
     ("switch", kill, "target"),
 ]
 

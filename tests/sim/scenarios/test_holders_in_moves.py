@@ -52,6 +52,7 @@ def holding_three(cluster: SimCluster, holder: str = "consumer") -> SimClient:
     return client
 
 
+@pytest.mark.each_choice
 @EACH_HALT
 @pytest.mark.parametrize("holder", ["consumer", "cancelled", "getter"])
 def test_close_in_a_cutover_overtakes_no_ack(holder, halt):
@@ -174,6 +175,7 @@ def test_effects_reach_a_consumer_before_its_claim(monkeypatch):
         assert pause_and_delete(monkeypatch, client, uid, record_of(cluster).group) == (True, True)
 
 
+@pytest.mark.each_choice
 @EACH_HALT
 @pytest.mark.parametrize("is_get", [False, True])
 def test_messages_that_cannot_be_sent_yet_follow_their_queue(monkeypatch, is_get, halt):

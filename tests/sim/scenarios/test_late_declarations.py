@@ -18,6 +18,7 @@ ENDS: dict[str, dict[str, Any]] = {
 }
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_passive", [False, True])
 @pytest.mark.parametrize("end", ENDS)
 def test_declaration_succeeds_only_if_its_queue_lives(end: str, *, is_passive: bool) -> None:

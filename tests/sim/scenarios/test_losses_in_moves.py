@@ -87,7 +87,9 @@ def with_kind(kind: str, nodes: int, monkeypatch: pytest.MonkeyPatch) -> SimClus
     return cluster
 
 
-@pytest.mark.parametrize(("kind", "nodes"), [("quorum", 3), ("stream", 3), ("quorum", 4)])
+@pytest.mark.parametrize(
+    ("kind", "nodes"), [pytest.param("quorum", 3, marks=pytest.mark.long), ("stream", 3), ("quorum", 4)]
+)
 def test_sealed_queue_arrives_and_skips_what_is_damaged_on_all_replicas(
     kind: str, nodes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

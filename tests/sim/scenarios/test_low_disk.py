@@ -81,7 +81,9 @@ def test_replicas_return_once_the_alarm_has_stayed_away() -> None:
     assert cluster.is_placed() and shards_of(cluster, 4) >= 2
 
 
-@pytest.mark.parametrize("free_of_others", [0, GIB // 2], ids=["all are low", "no room"])
+@pytest.mark.parametrize(
+    "free_of_others", [pytest.param(0, marks=pytest.mark.long), GIB // 2], ids=["all are low", "no room"]
+)
 def test_nothing_moves_if_no_other_node_has_room(free_of_others: int) -> None:
     cluster = four_nodes(GIB // 2)
     client, before = publisher(cluster, 1), cluster.roster

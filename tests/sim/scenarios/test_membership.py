@@ -17,6 +17,7 @@ from tests.sim.faults.scripted import cut
 from tests.sim.limits import Limits
 from tests.sim.scenarios.members import drain, settle
 from tests.sim.steps import client_of, declare, publish, started, wait
+from tests.sweeps import sweep
 
 
 def test_messages_outlast_the_only_founder():
@@ -75,7 +76,7 @@ def test_damaged_entry_comes_from_members_that_have_joined_after_it():
     assert not cluster.world.nodes[2].disk.has_damage
 
 
-@pytest.mark.parametrize("seed", [4, 6])
+@pytest.mark.parametrize("seed", sweep([4, 6], sample=[4]))
 def test_all_groups_elect_leaders_after_a_power_cut_at_the_moment_of_a_removal(seed, monkeypatch):
     monkeypatch.setattr(manager, "CONTROL_LOOP_TICKS", 1)
     cluster = SimCluster(seed, shards=2)
@@ -136,7 +137,7 @@ def test_removal_of_a_dead_node_does_not_give_up_the_next_in_the_same_roster():
     settle(cluster, "n3", "n4", "n5")
 
 
-@pytest.mark.parametrize("seed", [1, 2, 3])
+@pytest.mark.parametrize("seed", sweep([1, 2, 3], sample=[1]))
 def test_leader_that_outstays_all_other_voters_takes_the_place_of_the_new_one_in_its_zone(seed):
     """As a fourth voter, it would let the loss of that zone stop the group."""
     cluster = SimCluster(seed, shards=1)

@@ -42,7 +42,7 @@ def check_moves_again(cluster: SimCluster) -> None:
     ("nodes", "after"),
     sweep(
         product((3, 5), STEPS),
-        sample=[(3, "messages"), (3, "stop"), (3, "last round"), (3, "import"), (5, "seal"), (5, "switch")],
+        sample=[(3, "messages"), (3, "import"), (5, "seal")],
     ),
 )
 def test_restore_has_each_confirmed_message_once_and_ends_the_move(

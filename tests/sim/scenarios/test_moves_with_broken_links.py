@@ -7,9 +7,10 @@ from tests.sim.faults.scripted import cut
 from tests.sim.scenarios.gateway import until
 from tests.sim.scenarios.members import drain
 from tests.sim.steps import wait
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("follower", [0, 1])
+@pytest.mark.parametrize("follower", sweep([0, 1], sample=[1]))
 def test_lead_avoids_a_voter_that_does_not_reach_the_incoming_one(follower: int) -> None:
     cluster = SimCluster(1, nodes=4, shards=1)
     until(cluster, cluster.is_placed)

@@ -16,6 +16,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.moving import begin, is_at_rest
 from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
+from tests.sweeps import sweep
 
 COPY_BYTES_PER_S = 200_000
 BODY_BYTES = 10_000
@@ -244,7 +245,7 @@ def test_replica_catches_up_over_a_slow_link(outrun_replica, monkeypatch, pinned
     assert not flood.is_slowed()
 
 
-@pytest.mark.parametrize("fault", ["crash", "pause", "stall_disk"])
+@pytest.mark.parametrize("fault", sweep(["crash", "pause", "stall_disk"], sample=["stall_disk"]))
 def test_replica_that_is_dead_or_stuck_slows_nobody(outrun_replica, fault):
     cluster, flood = outrun_replica
     until(cluster, lambda: is_limited(cluster))

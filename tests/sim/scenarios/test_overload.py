@@ -18,7 +18,13 @@ from tests.sim.steps import close_reason, flags, publish, step
 
 
 @pytest.mark.parametrize(
-    ("pause_ms", "has_lost_one"), [(900, False), (2_500, False), (2_500, True), (7_000, False)]
+    ("pause_ms", "has_lost_one"),
+    [
+        pytest.param(900, False, marks=pytest.mark.long),
+        pytest.param(2_500, False, marks=pytest.mark.long),
+        (2_500, True),
+        (7_000, False),
+    ],
 )
 def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> None:
     watched = watch(3)

@@ -24,13 +24,14 @@ from tests.sim.steps import (
     step,
     wait,
 )
+from tests.sweeps import sweep
 
 
 def alarms(cluster: SimCluster, node: int) -> list[str]:
     return [alarm.name for alarm in status_of(cluster, node, {}).alarms()]
 
 
-@pytest.mark.parametrize("way", ["both", "in", "out"])
+@pytest.mark.parametrize("way", sweep(["both", "in", "out"], sample=["in", "out"]))
 def test_node_that_is_cut_off_sends_its_clients_away_and_comes_back(way):
     cluster = started()
     client = client_of(cluster, 1)
@@ -86,7 +87,7 @@ def test_pause_of_all_nodes_costs_no_connection():
     assert flags(client) == [False]
 
 
-@pytest.mark.parametrize("way", ["both", "one", "refused"])
+@pytest.mark.parametrize("way", sweep(["both", "one", "refused"], sample=["one", "refused"]))
 def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
     cluster = started()
     clients = [client_of(cluster, node) for node in cluster.cores]
@@ -207,6 +208,7 @@ def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
     assert status_of(cluster, 2, {}).unstoppable_reason() is None
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_link_broken", [False, True])
 @pytest.mark.parametrize(
     ("shortage", "reason", "alarm"),
@@ -283,7 +285,7 @@ def test_message_for_an_exclusive_queue_of_a_dead_node_is_confirmed_once_the_que
     assert cluster.cores[2].metadata.topology.queue("/", "own") is None
 
 
-@pytest.mark.parametrize("is_leader", [False, True])
+@pytest.mark.parametrize("is_leader", [pytest.param(False, marks=pytest.mark.long), True])
 def test_message_for_an_exclusive_queue_of_a_deaf_node_is_confirmed_once_the_queue_is_gone(is_leader):
     cluster = started()
     deaf, node = sorted(cluster.cores, key=lambda each: cluster.replicas(0)[each].leads != is_leader)[:2]
@@ -334,6 +336,7 @@ def test_message_for_an_exclusive_queue_out_of_reach_is_refused():
     assert owner.is_open
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("away", ["paused", "cut off"])
 @pytest.mark.parametrize("takes", ["consume", "get"])
 def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes):

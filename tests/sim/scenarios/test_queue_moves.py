@@ -21,7 +21,9 @@ from tests.sweeps import sweep
 
 
 @pytest.mark.parametrize(
-    ("nodes", "consuming"), [(3, 1), (3, 2), (5, 5)], ids=["one channel", "two nodes", "relayed"]
+    ("nodes", "consuming"),
+    [pytest.param(3, 1, marks=pytest.mark.long), pytest.param(3, 2, marks=pytest.mark.long), (5, 5)],
+    ids=["one channel", "two nodes", "relayed"],
 )
 def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
     cluster, client = with_queue(nodes)
@@ -54,7 +56,7 @@ VICTIMS = ["source", "target", "metadata"]
     ("after", "victim"),
     sweep(
         product(STEPS, VICTIMS),
-        sample=zip(STEPS, ["metadata", "source", "source", "target", "metadata", "target"], strict=True),
+        sample=[("begin", "metadata"), ("seal", "source"), ("import", "target")],
     ),
 )
 def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
@@ -233,7 +235,7 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
     )
 
 
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", sweep([1, 3], sample=[3]))
 def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
     cluster = started(nodes, 2 * nodes)
     until(cluster, cluster.is_placed)

@@ -24,6 +24,7 @@ from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.steps import client_of, declare, leaders, publish, step, wait
 from tests.sim.world import LinkRules, SimNode
+from tests.sweeps import sweep
 
 SHARDS = 6
 
@@ -63,7 +64,7 @@ def count_sent(cluster: SimCluster) -> Counter[object]:
     return sent
 
 
-@pytest.mark.parametrize("nodes", [1, 3, 5])
+@pytest.mark.parametrize("nodes", sweep([1, 3, 5], sample=[3]))
 def test_idle_nodes_send_each_other_two_envelopes_a_second_and_no_heartbeat(nodes: int) -> None:
     cluster = idle_cluster(nodes)
     wait(cluster, 2_000)
@@ -92,7 +93,7 @@ def fall_asleep(cluster: SimCluster, node: int) -> None:
     until(cluster, lambda: host.idle_mode.ticks_to_sleep == host.quiescence.period_ticks - 1, 10_000)
 
 
-@pytest.mark.parametrize("nodes", [1, 3, 5])
+@pytest.mark.parametrize("nodes", sweep([1, 3, 5], sample=[3]))
 def test_an_idle_node_has_two_ticks_a_second_and_a_pass_in_five_seconds(
     nodes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -121,7 +122,7 @@ def test_a_tick_of_a_busy_node_asks_only_the_machines_that_have_changed(
     assert calls["take_flows"] <= 20 and calls["update"] == 2
 
 
-@pytest.mark.parametrize("time_ms", [0, 130, 1_270])
+@pytest.mark.parametrize("time_ms", sweep([0, 130, 1_270], sample=[130]))
 def test_a_timer_that_is_set_during_a_sleep_fires_on_time(time_ms: int) -> None:
     cluster, woke_ms = idle_cluster(), []
     core, world = cluster.cores[1], cluster.world
@@ -186,7 +187,7 @@ def test_a_lease_lapses_with_the_next_tick_although_all_nodes_are_well() -> None
     assert list(host.health.leases.lapsed) == [group.id]
 
 
-@pytest.mark.parametrize("delay_ms", [1, 120, 330])
+@pytest.mark.parametrize("delay_ms", sweep([1, 120, 330], sample=[120]))
 def test_late_answers_to_its_last_heartbeats_do_not_wake_a_leader(delay_ms: int) -> None:
     cluster = idle_cluster()
     cluster.world.rules[2, 1].delay_ms = cluster.world.rules[3, 1].delay_ms = (delay_ms, delay_ms)

@@ -7,6 +7,7 @@ from tests.node.parts import replica_at, replica_set_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.rebuilds import rebuild
 from tests.sim.steps import client_of, declare, publish, wait
+from tests.sweeps import sweep
 
 SHARD = 1
 
@@ -34,7 +35,7 @@ def contents(cluster: SimCluster) -> list[object]:
     return [(set(machine.queue_uids()), sorted(machine.live())) for machine in machines]
 
 
-@pytest.mark.parametrize("group", [METADATA_GROUP, SHARD])
+@pytest.mark.parametrize("group", sweep([METADATA_GROUP, SHARD], sample=[SHARD]))
 def test_leader_of_an_idle_group_refills_a_follower_that_it_took_for_level(cluster: SimCluster, group: int):
     wait(cluster, 10_000)
     assert all(each.is_quiescent for each in cluster.replicas(SHARD).values())

@@ -13,7 +13,7 @@ from tests.sim.steps import client_of, declare, publish, started, wait
 from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1, 3, 4]))
+@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1]))
 def test_random_story(seed):
     assert failure(seed) == ""
 

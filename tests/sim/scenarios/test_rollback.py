@@ -21,6 +21,7 @@ def missing(taken: Taken) -> set[tuple[int, int]]:
     return {(group, index) for group, live in taken.live.items() for index in live} - taken.entries.keys()
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("has_restarted", [False, True], ids=["same term", "term is used again"])
 def test_backup_has_the_messages_that_a_rollback_brought_back(nodes: int, has_restarted: bool) -> None:

@@ -30,7 +30,7 @@ def _busy_ms(cluster: SimCluster, worker: Worker) -> int:
     return (worker.count - before) * JOB_MS
 
 
-@pytest.mark.parametrize(("work_at", "round_trip_ms"), [(1, 80), (2, 40)])
+@pytest.mark.parametrize(("work_at", "round_trip_ms"), [pytest.param(1, 80, marks=pytest.mark.long), (2, 40)])
 def test_worker_stays_busy_behind_a_slow_network(work_at: int, round_trip_ms: int) -> None:
     assert _busy_ms(*_working(work_at, round_trip_ms)) == MEASURED_MS
 

@@ -173,7 +173,10 @@ def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
 
 
 @pytest.mark.each_choice
-@pytest.mark.parametrize(("nodes", "slow"), [(1, 1), (3, 2), (3, 3), pytest.param(5, 5, marks=LONG)])
+@pytest.mark.parametrize(
+    ("nodes", "slow"),
+    [pytest.param(1, 1, marks=pytest.mark.long), (3, 2), (3, 3), pytest.param(5, 5, marks=LONG)],
+)
 @pytest.mark.parametrize("sync_ms", [(400, 1_500), None])
 def test_nothing_flaps_if_no_majority_is_quicker(
     nodes: int, slow: int, sync_ms: tuple[int, int] | None
@@ -219,7 +222,9 @@ def test_starved_leader_is_named_and_holds_up_nobody(stop_ms: int) -> None:
     assert watched.seen_alarms == {"starved", "peer_starved"}
 
 
-@pytest.mark.parametrize(("growth_percent", "stop_ms"), [(30, 100), (90, 200), (90, 400)])
+@pytest.mark.parametrize(
+    ("growth_percent", "stop_ms"), [(30, 100), pytest.param(90, 200, marks=pytest.mark.long), (90, 400)]
+)
 def test_starved_leader_steps_down_although_its_ticks_are_rare_and_its_envelopes_old(
     growth_percent: int, stop_ms: int
 ) -> None:

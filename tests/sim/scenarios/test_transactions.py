@@ -99,7 +99,16 @@ def try_commit(cluster: SimCluster, client: SimClient) -> bool:
     return True
 
 
-@pytest.mark.parametrize("targets", [[], ["a-out"], ["b-out"], ["a-out", "b-out"]], ids=" ".join)
+@pytest.mark.parametrize(
+    "targets",
+    [
+        pytest.param([], marks=pytest.mark.long),
+        pytest.param(["a-out"], marks=pytest.mark.long),
+        pytest.param(["b-out"], marks=pytest.mark.long),
+        ["a-out", "b-out"],
+    ],
+    ids=" ".join,
+)
 def test_commit_that_races_with_a_consumer_timeout_does_all_or_nothing(targets: list[str]) -> None:
     cluster, outcomes = with_queues(), set()
     reader = client_of(cluster, 2)

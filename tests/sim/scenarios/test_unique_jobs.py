@@ -24,6 +24,7 @@ def received(client: SimClient) -> int:
     return sum(isinstance(event, Received) for event in client.events)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("no_ack", [False, True])
 @pytest.mark.parametrize("way", ["consume", "get"])
 def test_an_ack_does_not_wait_for_a_batch_while_another_node_gets_the_job_again(way, no_ack):

@@ -373,6 +373,7 @@ def test_creation_that_was_interrupted_is_done_again(tmp_path: Path) -> None:
     journal.close()
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(
     "sizes", [(5 * BUFFER_BYTES // 2,), (BUFFER_BYTES - 5000, 9000, 3, 70_000, BUFFER_BYTES)]
 )

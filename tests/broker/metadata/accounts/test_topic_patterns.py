@@ -10,6 +10,7 @@ from node.broker.metadata.accounts import permissions, topic_patterns
 from node.broker.metadata.accounts.permissions import allows, automaton_of, expand_variables
 from node.broker.metadata.accounts.topic_patterns import allows_key
 from tests.broker.metadata.driver import MetadataDriver
+from tests.sweeps import sweep
 
 OWN = r"^devices\.{client_id}\."
 
@@ -34,7 +35,7 @@ def some_pattern(rng, depth=0):
     return "|".join("".join(item() for _ in range(rng.randint(1, 3))) for _ in range(rng.choice([1, 1, 2])))
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), sample=range(2)))
 def test_a_variable_matches_as_the_dfa_of_its_escaped_text_does(seed):
     rng, results = random.Random(seed), set()
     for _ in range(40):

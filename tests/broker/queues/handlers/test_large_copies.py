@@ -62,6 +62,7 @@ def test_cutover_only_counts_the_runs_that_are_not_packed(state):
     assert lines_of_import(with_runs(1_100, state)) < lines_of_import(with_runs(100, state)) + 15 * 1_000
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("event", ["nothing", "created again", "new copy", "returns", "whole checkpoint"])
 def test_restart_finds_the_names_while_they_get_their_own_rows(monkeypatch, event, seed):

@@ -67,7 +67,10 @@ def _random_messages(rng: random.Random) -> commands.Parts:
     return enqueue_with([7], count, b"".join(records), **options)
 
 
-@pytest.mark.parametrize("rules", [{}, {"x_message_deduplication": True}, {"x_message_ttl": 0}])
+@pytest.mark.parametrize(
+    "rules",
+    [pytest.param({}, marks=pytest.mark.long), {"x_message_deduplication": True}, {"x_message_ttl": 0}],
+)
 def test_commit_is_refused_exactly_if_one_of_its_messages_would_be(rules: dict[str, object]) -> None:
     outcomes = set()
     for seed in range(150):

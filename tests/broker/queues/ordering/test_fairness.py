@@ -31,7 +31,7 @@ def test_quiet_key_is_first_when_all_acks_come_together():
     assert scene.do(commands.settle(1, [(1, 2)])) == "b1 a3"
 
 
-@pytest.mark.parametrize("prefetch", [1, 3, 7])
+@pytest.mark.parametrize("prefetch", sweep([1, 3, 7], sample=[3]))
 def test_busy_keys_take_turns(prefetch):
     scene, served = Scene("", **FAIR), Counter()
     for key in "abcde":
@@ -129,7 +129,7 @@ def _act(scene, rng, step):
     return scene.sleep(rng.randrange(600))
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1000)
     rng, key_max = random.Random(seed), (1, 2, 9)[seed % 3]
@@ -146,7 +146,7 @@ def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
         assert len(scene.held) == 6 or fewest == key_max
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_replicas_agree_through_all_changes_and_the_queue_drains(seed, monkeypatch):
     monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", (3, 99)[seed % 2])
     rng, scene = random.Random(seed), Scene("")

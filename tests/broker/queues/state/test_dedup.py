@@ -41,7 +41,7 @@ def at_version(driver: Driver, version: int) -> Driver:
     return driver
 
 
-@pytest.mark.parametrize("count", [200, 1_000, 3 * IDS_MAX])
+@pytest.mark.parametrize("count", [200, pytest.param(1_000, marks=pytest.mark.long), 3 * IDS_MAX])
 def test_an_id_takes_at_most_24_bytes_and_is_counted(count: int) -> None:
     ids, window = uuids(count), DedupWindow()
     tracemalloc.start()

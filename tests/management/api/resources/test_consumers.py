@@ -117,7 +117,7 @@ def test_metrics_have_sums_and_each_queue_that_has_delivered(api: ApiDriver) -> 
     assert found["warren_queue_processing_seconds_sum", "/", "m-slow"] == 3
 
 
-@pytest.mark.parametrize("way", ["policy", "live"])
+@pytest.mark.parametrize("way", ["policy", pytest.param("live", marks=pytest.mark.long)])
 def test_running_queue_says_when_its_consumers_are_stuck(api: ApiDriver, way: str) -> None:
     for time_ms, count in ((0, 0), (STUCK_MS + 1_000, 1), (2 * STUCK_MS, 0)):
         if way == "policy":

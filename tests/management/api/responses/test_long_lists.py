@@ -35,6 +35,7 @@ def large() -> ApiDriver:
     return api
 
 
+@pytest.mark.starts_early
 @pytest.mark.parametrize(
     ("question", "found", "lines_max"),
     [

@@ -15,6 +15,8 @@ from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 from tests.sim.cutovers import EACH_HALT, cutover
 
+pytestmark = pytest.mark.rotates("site", 1)
+
 WINDOW_CLOSED_MS = 4 * client_credit.POLL_MS
 QUORUM = {"x-queue-type": "quorum"}
 STREAM = {"x-queue-type": "stream"}
@@ -314,6 +316,7 @@ def test_consumer_timeout_detaches_and_requeues(site: Site) -> None:
     assert (link.error.condition, site.ready()) == ("amqp:link:detach-forced", 1)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(("mode", "left"), [(p.SEND_MIXED, [0, 1, 2, 3]), (p.SEND_SETTLED, [2, 3])])
 @pytest.mark.parametrize("is_fair", [False, True])
 def test_message_above_the_clients_size_ends_the_link_and_stays(

@@ -14,6 +14,7 @@ AS_ANNOTATION = Message(
 )
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("nodes", [1, 4], ids=["replica", "gateway"])
 @pytest.mark.parametrize(
     ("message", "copy"),

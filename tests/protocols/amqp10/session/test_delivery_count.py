@@ -19,6 +19,7 @@ def jms_receiver(site: Site, credit: int, node: int = 0, **fields: Any) -> Link:
     return site.receiver(credit, p.Source(Q, default_outcome=FAILED), session, **fields)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("nodes", [1, GATEWAY])
 @pytest.mark.parametrize("arguments", [{}, QUORUM, {"x-max-priority": 9}, {"x-order-by": "routing-key"}])
 def test_only_failures_count(nodes: int, arguments: dict[str, Any]) -> None:

@@ -7,6 +7,8 @@ from tests.node.parts import context_of
 from tests.protocols.amqp10.session.controller import Controller
 from tests.protocols.amqp10.session.simulated import Site, numbered, numbers
 
+pytestmark = pytest.mark.rotates("site", 1)
+
 
 @pytest.fixture(params=[1, 4], ids=["replica", "gateway"])
 def site(request: pytest.FixtureRequest) -> Site:

@@ -8,6 +8,8 @@ from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Site, numbers
 from tests.sim.cutovers import EACH_HALT, cutover
 
+pytestmark = pytest.mark.rotates("site", 1)
+
 SINGLE = {"x-single-active-consumer": True}
 RELEASING = {"x-consumer-timeout": 1000, "x-consumer-timeout-action": "release"}
 

@@ -97,6 +97,7 @@ def test_end_without_a_discharge_rolls_back(ending: str) -> None:
     assert transaction_budget_of(site.core).size_bytes == 0
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("settled", [False, True])
 @pytest.mark.parametrize(
     ("wrong", "outcome"),

@@ -172,7 +172,7 @@ def test_subscriber_resumes_in_order_when_its_node_is_killed(node: int) -> None:
     site.until(lambda: numbers(link) == [0, 1])
 
 
-@pytest.mark.parametrize("source", [VOLATILE, durable()])
+@pytest.mark.parametrize("source", [VOLATILE, pytest.param(durable(), marks=pytest.mark.long)])
 def test_link_that_follows_a_close_at_once_gets_a_new_subscription(source: p.Source) -> None:
     site = Site(3)
     for pause_ms in range(8):

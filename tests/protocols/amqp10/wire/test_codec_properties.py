@@ -19,7 +19,7 @@ ROUNDS = 400
 compiled = pytest.mark.skipif(not codec.COMPILED, reason="there is only the reference")
 
 
-@pytest.fixture(params=[0, 1, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 20))])
+@pytest.fixture(params=[0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))])
 def random(request: pytest.FixtureRequest) -> Generator:
     return Generator(request.param)
 

@@ -18,6 +18,7 @@ def bridge_of(fleet: Fleet, version: int, *, is_persistent: bool, node: int = 1)
     )
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_persistent", [False, True])
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_bridge_gets_no_echo_and_sees_the_retain_flag(

@@ -13,6 +13,9 @@ from node.relay import record_cache
 from tests.node.parts import context_of, health_of, transients_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+from tests.sweeps import sweep
+
+pytestmark = pytest.mark.rotates("device", 1)
 
 
 @pytest.fixture(params=["clean", "kept"])
@@ -117,7 +120,7 @@ def test_full_backlog_drops_qos_0_and_ends_qos_1() -> None:
     assert (kinds(device.take()), counters.backlog_bytes) == ([("DISCONNECT", 0x97)], 0)
 
 
-@pytest.mark.parametrize("nodes", [3, 5])
+@pytest.mark.parametrize("nodes", sweep([3, 5], sample=[5]))
 def test_failover_repeats_each_delivery_where_it_stood(nodes: int) -> None:
     fleet = Fleet(nodes)
     device = fleet.persistent("a", node=2)
@@ -150,7 +153,17 @@ def change_qos(device: Device, qos: int | None) -> None:
     assert reply.kind == ("UNSUBACK" if qos is None else "SUBACK")
 
 
-@pytest.mark.parametrize(("before", "after"), [(1, 0), (1, 2), (1, None), (2, 0), (2, 1), (2, None)])
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        pytest.param(1, 0, marks=pytest.mark.long),
+        (1, 2),
+        (1, None),
+        (2, 0),
+        (2, 1),
+        pytest.param(2, None, marks=pytest.mark.long),
+    ],
+)
 def test_delivery_is_repeated_at_the_qos_at_which_it_began(
     fleet: Fleet, before: int, after: int | None
 ) -> None:
@@ -165,7 +178,7 @@ def test_delivery_is_repeated_at_the_qos_at_which_it_began(
         assert repeated == [(sent.packet_id, before, True)]
 
 
-@pytest.mark.parametrize("node", [1, 2, 3, 4, 5])
+@pytest.mark.parametrize("node", sweep([1, 2, 3, 4, 5], sample=[4]))
 def test_inherited_delivery_that_waits_for_credit_keeps_its_qos(
     node: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,7 @@ def sensor(fleet: Fleet, *packets: bytes, node: int = 1, version: int = 5, **opt
     Device(fleet, node, version).socket.hang_up(wire.connect("a", version=version, **options), *packets)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_clean", [True, False])
 @pytest.mark.parametrize("qos", [0, 1, 2])
 def test_reading_arrives_and_the_will_does_not(fleet: Fleet, qos: int, is_clean: bool) -> None:

@@ -22,6 +22,7 @@ from tests.protocols.mqtt.session.permissions import (
     is_refused,
     topics,
 )
+from tests.sweeps import sweep
 
 OWN = r"^phones\.{username}\."
 FORGED = "$SYS/broker/uptime"
@@ -123,7 +124,7 @@ def test_messages_wait_while_a_user_is_locked_out(fleet: Fleet) -> None:
     assert topics(fleet.persistent("a", **add_user(fleet, "ann"))) == ["t"]
 
 
-@pytest.mark.parametrize("qos", [0, 1, 2])
+@pytest.mark.parametrize("qos", sweep([0, 1, 2], sample=[1]))
 def test_a_share_keeps_for_the_others_what_a_member_may_not_read(fleet: Fleet, qos: int) -> None:
     shallow = fleet.connect(properties={"receive_maximum": 1}, **add_user(fleet, "ann", r"^rooms\.[^.]+$"))
     assert shallow.subscribe(("$share/g/rooms/#", qos)) == [qos]
@@ -162,6 +163,7 @@ def test_a_will_needs_the_permission_when_it_is_due(fleet: Fleet, end: str) -> N
     assert topics(watcher) == ["open"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("name", ["mqtt-subscription-x", "mqtt-share-x"])
 @pytest.mark.parametrize("way", ["binding", "alternate", "dead letter"])
 @pytest.mark.parametrize(
@@ -277,7 +279,13 @@ def test_an_administrator_ends_it_by_clean_start_only(fleet: Fleet) -> None:
     assert ends == {("mqtt_session", "guest", None), ("queue", None, 1)}
 
 
-@pytest.mark.parametrize("change", [changes.delete_user(0, "old"), changes.clear_permissions(0, "old", "/")])
+@pytest.mark.parametrize(
+    "change",
+    [
+        changes.delete_user(0, "old"),
+        pytest.param(changes.clear_permissions(0, "old", "/"), marks=pytest.mark.long),
+    ],
+)
 def test_the_session_of_a_former_user_locks_no_device_out(fleet: Fleet, change: tuple[bytes, ...]) -> None:
     with_backlog(fleet, add_user(fleet, "old"))
     new, nobody = add_user(fleet, "new"), add_user(fleet, "nobody", allowed="")

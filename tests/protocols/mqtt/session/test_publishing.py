@@ -259,6 +259,7 @@ def test_reply_to_a_temporary_topic_of_jms_reaches_no_wildcard(fleet: Fleet) -> 
     assert len(consumed(fleet, worker)) == 1
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_persistent", [False, True])
 @pytest.mark.parametrize("is_in_flight", [False, True])
 def test_repeated_qos_2_does_not_follow_a_newer_message_to_a_new_subscriber(
@@ -296,6 +297,7 @@ def test_qos_2_that_a_full_queue_has_refused_is_taken_behind_a_newer_message(fle
     assert consumed(fleet, worker) == [("t", b"2"), ("t", b"1")]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_persistent", [False, True])
 @pytest.mark.parametrize("reads", [1, 3])
 def test_repeated_qos_2_does_not_follow_a_newer_retained_value(

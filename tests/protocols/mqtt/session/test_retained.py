@@ -39,12 +39,14 @@ def test_retain_handling(fleet: Fleet, device: Device) -> None:
     assert counts == [1, 0, 0, 1]
 
 
+@pytest.mark.rotates("device", 1)
 def test_many_pages_arrive_whole(fleet: Fleet, device: Device) -> None:
     fleet.connect().send(b"".join(wire.publish(f"t/{number}", b"x", retain=True) for number in range(2_100)))
     device.subscribe(("t/+", 0))
     assert len(set(device.messages())) == 2_100
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("delay_ms", sweep(range(0, 40, 4), sample=[8, 16, 24]))
 def test_subscriber_ends_with_the_newest_value(fleet: Fleet, device: Device, delay_ms: int) -> None:
     publisher = fleet.connect(node=3)

@@ -70,6 +70,7 @@ def test_it_ends_with_its_last_member(fleet: Fleet) -> None:
     assert fleet.queue_names() == []
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("lag_ms", [300, 1_200])
 @pytest.mark.parametrize("node", [2, 3])
 def test_member_at_a_node_that_has_missed_the_end_gets_a_new_queue(

@@ -55,6 +55,7 @@ def test_publish_of_the_old_connection_precedes_its_will_and_the_new_one(fleet: 
     assert [payload for _, payload in watcher.messages()] == [b"old", b"gone", b"new"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("has_queue", [True, False])
 @pytest.mark.parametrize("delay_ms", [0, REQUEUE_TIMEOUT_MS + 1_000], ids=["in turn", "by force"])
 def test_late_subscribe_does_not_beat_an_unsubscribe(fleet: Fleet, delay_ms: int, has_queue: bool) -> None:
@@ -124,6 +125,7 @@ def test_connections_of_one_sensor_keep_their_order(fleet: Fleet) -> None:
     assert [payload for _, payload in watcher.messages()] == readings
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(("qos", "count"), [(1, 1), (2, 0)])
 @pytest.mark.parametrize("is_crowded", [False, True])
 def test_client_that_has_hung_up_leaves_its_next_connection_alone(
@@ -148,6 +150,7 @@ def test_client_that_has_hung_up_leaves_its_next_connection_alone(
     assert (new.socket.is_open, watcher.messages()) == (True, [("state", b"21")] * count)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("qos", [1, 2])
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_inherited_retained_copy_does_not_follow_a_newer_value(

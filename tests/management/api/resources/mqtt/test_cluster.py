@@ -54,7 +54,9 @@ def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: 
     assert read_all(api, "subscriptions/%2F?count=7", "client_id", "filter", "qos") == expected
 
 
-@pytest.mark.parametrize("nodes", [3, 5], ids=["with all replicas", "without some"])
+@pytest.mark.parametrize(
+    "nodes", [pytest.param(3, marks=pytest.mark.long), 5], ids=["with all replicas", "without some"]
+)
 def test_reading_sessions_writes_to_no_log(nodes: int) -> None:
     def logged() -> list[int]:
         return [group.applied for core in fleet.cores.values() for group in groups_of(core).values()]
