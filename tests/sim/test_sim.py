@@ -39,8 +39,7 @@ def test_nothing_is_violated_whatever_fails(seed: int) -> None:
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.long  # `make sim` runs this mode in CI
-@pytest.mark.parametrize("seed", range(1, LIVENESS_SEEDS + 1))
+@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1]))
 def test_a_quorum_in_good_health_serves(seed: int) -> None:
     report = fixed(seed, "liveness", events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
