@@ -14,6 +14,10 @@ from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
 MARK_MAX = (1 << 63) - 1
 """The highest high-water mark. No store gets so far, but a damaged node may claim it."""
+DELETE_ALL_ROWS = (b"", None)
+"""As the first of `GroupWrite.checkpoint_rows`, it deletes all earlier rows of the checkpoint, also damaged ones.
+
+No row has this key. So a release up to 1.1 that replays it deletes nothing, and takes the rest for changed rows."""
 
 
 class Compacted(Exception):

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from cluster.interfaces import GroupWrite
+from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite
 from cluster.packed_rows import NO_ROWS, PackedRows
 from cluster.types import HardState, SnapshotMeta
 from node.storage.journal.record import Journaled, RowLocation
@@ -57,6 +57,8 @@ class GroupDelta:
             self.hard_state = write.hard_state
         if write.checkpoint is not None:
             self.snapshot = write.checkpoint
+            if DELETE_ALL_ROWS in write.checkpoint_rows[:1]:
+                self.replaces_rows, self.installed_rows, self.rows = True, NO_ROWS, {}
             self.rows.update(write.checkpoint_rows)
         if write.compact_to is not None:
             self.compacted = write.compact_to, write.compact_term

@@ -19,7 +19,8 @@ from typing import Any, TypeVar
 
 import lmdb
 
-from cluster.interfaces import BeyondLogEnd, Compacted, GroupWrite
+from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, GroupWrite
+from cluster.repair.terms import EntryInDoubt, infer_terms
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta, UncachedEntry
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
@@ -418,6 +419,8 @@ class GroupLog:
         self._oldest_rows_write = self._newest_rows_write = number
 
     def _note_rows(self, number: int, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
+        if rows[0] == DELETE_ALL_ROWS:
+            self._install_write_number, self._unflushed_rows, self._unindexed_rows = number, {}, []
         self._oldest_rows_write, self._newest_rows_write = (
             self._oldest_rows_write if self._unflushed_rows else number,
             number,
@@ -501,29 +504,26 @@ class GroupLog:
             self._prove_terms()
 
     def _prove_terms(self) -> None:
-        """Take the terms from intact rows only. Raises CorruptRow if that leaves one in doubt.
+        """Take the terms from intact rows only. Raises CorruptRow if that leaves one in doubt."""
+        try:
+            starts = infer_terms(
+                map(self._intact_term, range(self.first_index(), self._last + 1)),
+                compacted=(self._term_starts[0], self._terms[0]),
+                committed=self.committed,
+                current_term=self._hard_state.term,
+            )
+        except EntryInDoubt as doubt:
+            raise CorruptRow(self._group, doubt.index, "log row") from doubt
+        self._term_starts, self._terms = [index for index, _ in starts], [term for _, term in starts]
 
-        Terms never fall along a log, and never exceed that of the hard state. So a damaged entry between two equal
-        terms has that term. If it is committed, other members have the rest of it.
-        """
-        del self._term_starts[1:], self._terms[1:]
-        damage = None  # since the last intact row
-        for index in range(self.first_index(), self._last + 1):
-            try:
-                entry = self._read_log(index) if index <= self.committed else self._read(index)
-            except CorruptRow as error:
-                if index > self.committed:
-                    raise
-                damage = error
-                continue
-            if entry is None or (damage and entry.term != self._terms[-1]):
-                raise damage or CorruptRow(self._group, index, "log row")
-            if entry.term != self._terms[-1]:
-                self._term_starts.append(index)
-                self._terms.append(entry.term)
-            damage = None
-        if damage and self._terms[-1] != self._hard_state.term:
-            raise damage
+    def _intact_term(self, index: int) -> int | None:
+        try:
+            entry = self._read_log(index) if index <= self.committed else self._read(index)
+        except CorruptRow:
+            return None
+        if entry is None:
+            raise CorruptRow(self._group, index, "log row")
+        return entry.term
 
     def _read_overlay(self, table: Overlay, index: int) -> Entry | None:
         if index not in table:
@@ -588,26 +588,43 @@ class GroupLog:
         """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""
         rows: dict[bytes, bytes] = {}
         prefix = schema.group_prefix(self._group)
-        pieces = self._environment.tables[b"row_pieces"]
         with (
             self._environment.reading() as txn,
             txn.cursor(self._environment.tables[b"rows"]) as cursor,
         ):
-            more = cursor.set_range(prefix if after is None else prefix + after + b"\0")
+            start = prefix if after is None else prefix + after + b"\0"
+            if cursor.prev() if cursor.set_range(start) else cursor.last():
+                self._check_neighbour(txn, cursor)
+            more = cursor.set_range(start)
             while more and (stored_key := bytes(cursor.key())).startswith(prefix):
                 key, first = stored_key[len(prefix) :], cursor.value()
                 if (value := schema.decode_short_row(stored_key, first)) is None:
-                    count = schema.row_piece_count(schema.row_length(self._group, first))
-                    further = _continuation_pieces(
-                        txn, pieces, partial(schema.row_piece_key, self._group, key), count
-                    )
-                    value = schema.decode_row(self._group, key, [first, *further])
+                    value = self._decode_row(txn, key, first)
                 rows[key] = value
                 bytes_max -= len(key) + len(value)
                 if bytes_max <= 0:
                     return rows, key
                 more = cursor.next()
+            if more:
+                self._check_neighbour(txn, cursor)
         return rows, None
+
+    def _check_neighbour(self, txn: Any, cursor: Any) -> None:
+        """A row whose key has changed to another group would end this group's rows early, with no wrong checksum."""
+        prefix, stored_key = schema.group_prefix(self._group), bytes(cursor.key())
+        if stored_key.startswith(prefix):
+            return
+        try:
+            self._decode_row(txn, stored_key[len(prefix) :], cursor.value())
+        except CorruptRow:
+            return  # it is not of this group
+        raise CorruptRow(self._group, None, "key of a row of the snapshot")
+
+    def _decode_row(self, txn: Any, key: bytes, first: Buffer) -> bytes:
+        count = schema.row_piece_count(schema.row_length(self._group, first))
+        pieces = self._environment.tables[b"row_pieces"]
+        further = _continuation_pieces(txn, pieces, partial(schema.row_piece_key, self._group, key), count)
+        return schema.decode_row(self._group, key, [first, *further])
 
 
 def _written_after(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:

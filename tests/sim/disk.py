@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.interfaces import BeyondLogEnd, Compacted, DamagedRow, GroupWrite, ReadPending
+from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, DamagedRow, GroupWrite, ReadPending
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 
@@ -106,6 +106,8 @@ class GroupImage:
     def _save(self, meta: SnapshotMeta, rows: list[tuple[bytes, bytes | None]]) -> None:
         assert self.snapshot.index <= meta.index <= self.last
         self.snapshot = meta
+        if DELETE_ALL_ROWS in rows[:1]:
+            self.rows = {}
         for key, value in rows:
             if value is None:
                 self.rows.pop(key, None)
