@@ -7,9 +7,8 @@ from pathlib import Path
 import lmdb
 import pytest
 
-from node.storage.lmdb.decoder import LAYOUTS, BrokenPage, Cell, MetaPage, Trees
+from node.storage.lmdb.decoder import LAYOUTS, BrokenPage, Cell, MetaPage, Trees, VerifiedTrees
 from node.storage.lmdb.pages import PageReader
-from node.storage.scrub.tables import VerifiedTrees
 
 # Long keys make the tree deep, and those of odd length are padded in only one layout.
 ROWS = {
