@@ -49,7 +49,7 @@ from node.net.listener import Listener
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
-from node.runtime.core_factory import make_core
+from node.runtime.core_factory import make_core, session_options
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
 from node.runtime.fallbacks import fallback_warnings
@@ -62,6 +62,7 @@ from node.runtime.monitor import ClusterMonitor
 from node.runtime.out_of_memory import OomRecovery
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import SupervisedProcess
+from node.runtime.processes.shares import memory_limit_of
 from node.runtime.processes.siblings import Siblings, process_config
 from node.runtime.protocols import PROTOCOLS, configured_ports, protocol_of, session_factory_of
 from node.runtime.protocols.amqp091 import amqp_options
@@ -89,7 +90,7 @@ from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
 from node.system.file_descriptors import clients_max
-from node.system.memory import tune_gc, usable_bytes, usage
+from node.system.memory import tune_gc, usage
 from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
@@ -160,6 +161,7 @@ class Node:
         self._exit_stack = contextlib.AsyncExitStack()  # of the shutdown, when the store is closed
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
         self._baseline_rss_bytes = usage().resident
+        self._memory_limit = memory_limit_of(config, siblings.process)
         self._out_of_memory = OomRecovery(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
         self._other_site: OtherSite | None = None
@@ -242,6 +244,7 @@ class Node:
             boot=environment.boot,
             marks=bootstrap.marks,
             loaded=bootstrap.loaded,
+            memory_bytes=self._memory_limit.poll(),
             now_ms=self._clock.now_ms(),
         )
         self._resync_task = bootstrap.attach(core.host)
@@ -265,15 +268,7 @@ class Node:
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
         self._view = NodeView(core, lambda: self._network.refusals())  # noqa: PLW0108 - it is built later
-        self._memory_holders = MemoryHolders(self._view, root=self, program_bytes=self._baseline_rss_bytes)
-        self._alarms = ResourceAlarms(
-            config,
-            core,
-            store,
-            self._writer,
-            out_of_memory=self._out_of_memory,
-            holders=self._memory_holders,
-        )
+        self._build_resource_alarms()
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
         driver.attach(self._writer.submit, self._network.send, self._listener.execute)
@@ -288,6 +283,20 @@ class Node:
             self._monitor,
             self._status,
         )
+
+    def _build_resource_alarms(self) -> None:
+        self._memory_holders = MemoryHolders(self._view, root=self, program_bytes=self._baseline_rss_bytes)
+        self._alarms = ResourceAlarms(
+            self._config,
+            self._core,
+            self._store,
+            self._writer,
+            memory_limit=self._memory_limit,
+            out_of_memory=self._out_of_memory,
+            holders=self._memory_holders,
+        )
+        self._links.follow_memory_limit(self._memory_limit.size_bytes)
+        self._memory_limit.followers += (self._on_memory_limit, self._links.follow_memory_limit)
 
     def _build_login_gate(self) -> None:
         config, core = self._config, self._core
@@ -449,7 +458,7 @@ class Node:
             config.name,
             self._view,
             sockets_max=clients_max(config.connections_max),
-            memory_bytes_max=config.memory_bytes_max or usable_bytes(),
+            memory_bytes_max=self._memory_limit.size_bytes,
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
             disk_free_bytes=lambda: self._environment.space.free_bytes,
             plugins=running_plugins(port.setting for port, _ in configured_ports(config)),
@@ -652,6 +661,11 @@ class Node:
         self._stop.set()
         if self._default_user_task is not None:
             self._default_user_task.cancel()
+
+    def _on_memory_limit(self, size_bytes: int) -> None:
+        logger.info("the memory limit of node %s is now %d MiB", self._config.name, size_bytes >> 20)
+        self._process_stats.memory_bytes_max = size_bytes
+        self._core.frontend.context.resize_budgets(session_options(self._config, size_bytes))
 
     def _on_peer_roster(self, roster: Roster) -> None:
         self._roster_follower.adopt(roster)

@@ -16,6 +16,10 @@ def _alarms(node: Node) -> dict[str, str]:
     return {alarm["name"]: alarm["text"] for alarm in node.status()["alarms"]}
 
 
+def _data_bytes(node: Node) -> int:
+    return int(Path(f"/proc/{node.pid}/status").read_text().split("VmData:")[1].split()[0]) << 10
+
+
 def _link_state(node: Node) -> tuple[str, str]:
     (link,) = node.api("GET", "links")
     return link["state"], link["reason"]
@@ -26,9 +30,7 @@ def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(t
         (node,) = cluster.nodes
         node.api("PUT", "parameters/shovel/%2F/s", {"value": SHOVEL})
         assert wait_for(lambda: _link_state(node)[0] == "running", 60)
-        status = Path(f"/proc/{node.pid}/status").read_text()
-        data_bytes = int(status.split("VmData:")[1].split()[0]) << 10
-        resource.prlimit(node.pid, resource.RLIMIT_DATA, (data_bytes * 21 // 20, resource.RLIM_INFINITY))
+        resource.prlimit(node.pid, resource.RLIMIT_DATA, (_data_bytes(node) * 21 // 20, resource.RLIM_INFINITY))
         assert wait_for(lambda: "memory alarm" in (node.home / "data" / "warren.memory").read_text(), 60)
         node.kill()
         node.start()
@@ -40,6 +42,21 @@ def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(t
         cluster.wait_ready()
         assert wait_for(lambda: _link_state(node)[0] == "running", 60)
         assert _alarms(node) == {}
+
+
+@pytest.mark.long
+def test_alarm_and_reported_limit_follow_a_limit_that_changes(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1, is_relayed=False) as cluster:
+        (node,) = cluster.nodes
+
+        def resize(size_bytes: int, *, has_alarm: bool) -> None:
+            resource.prlimit(node.pid, resource.RLIMIT_DATA, (size_bytes, resource.RLIM_INFINITY))
+            assert wait_for(lambda: node.api("GET", "nodes")[0]["mem_limit"] == size_bytes, 60)
+            assert wait_for(lambda: ("memory" in _alarms(node)) == has_alarm, 60)
+
+        node.api("GET", "nodes")  # the check of the password takes memory
+        resize(_data_bytes(node) * 11 // 10, has_alarm=True)
+        resize(1 << 30, has_alarm=False)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ Invariant: on a node, at most one instance of a link carries messages. Its succe
 """
 
 from collections.abc import Callable, Container, Hashable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from cluster.types import METADATA_GROUP
@@ -88,6 +88,10 @@ class LinkManager:
         self._shard_counts: tuple[int, ...] = (core.shard_count,)  # those of the last `TAKEOVER_DELAY_MS`
         self._last_assign_inputs: Hashable = None  # the inputs of the last `_assign`; None: it is due
         self._is_stopping = False
+
+    def limit_memory(self, held_bytes_max: int) -> None:
+        """The budget follows with the next tick."""
+        self._options = replace(self._options, held_bytes_max=held_bytes_max)
 
     def tick(self) -> None:
         """Call this every `TICK_MS`, between turns. Afterwards the core may have pending work."""

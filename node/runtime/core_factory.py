@@ -27,7 +27,6 @@ from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
 from node.storage.log_store import LmdbStore
 from node.system.cooperative import yield_to_loop
-from node.system.memory import usable_bytes
 from node.system.processor import processor_ms
 
 
@@ -58,6 +57,7 @@ def make_core(
     marks: Mapping[int, int],
     now_ms: int,
     loaded: dict[int, StagedCheckpoint],
+    memory_bytes: int,
 ) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
@@ -78,7 +78,10 @@ def make_core(
     rng = random.SystemRandom()
     return NodeCore(
         host,
-        replace(session_options(config), cluster_id=hashlib.sha256(local.cluster.encode()).hexdigest()[:16]),
+        replace(
+            session_options(config, memory_bytes),
+            cluster_id=hashlib.sha256(local.cluster.encode()).hexdigest()[:16],
+        ),
         store,
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,
@@ -93,12 +96,9 @@ def make_core(
     )
 
 
-def session_options(config: Config) -> SessionOptions:
+def session_options(config: Config, memory_bytes: int) -> SessionOptions:
     # However small the node is, two messages of the greatest size fit.
-    share_bytes = max(
-        (config.memory_bytes_max or usable_bytes()) // ASSEMBLY_MEMORY_DIVISOR,
-        2 * config.message_size_bytes_max,
-    )
+    share_bytes = max(memory_bytes // ASSEMBLY_MEMORY_DIVISOR, 2 * config.message_size_bytes_max)
     return SessionOptions(
         node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
         budget_bytes_max=share_bytes,

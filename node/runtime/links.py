@@ -23,7 +23,6 @@ from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
 from node.runtime.protocols import internal_session_factory
 from node.session.faults import LINK
-from node.system.memory import usable_bytes
 
 logger = logging.getLogger(__name__)
 
@@ -51,7 +50,7 @@ class LinkRunner:
         options = ManagerOptions(
             config.cluster_name,
             message_bytes_max=config.message_size_bytes_max,
-            held_bytes_max=min(HELD_BYTES_MAX, (config.memory_bytes_max or usable_bytes()) // 16),
+            held_bytes_max=HELD_BYTES_MAX,
             check_lease=lambda: listener.check_lease(time.perf_counter()),
         )
         self._info_log = RateLimitedLog(logger, "links", LOG_PERIOD_S, level=logging.INFO)
@@ -61,6 +60,9 @@ class LinkRunner:
         self._alarm_ticks = count(step=TICK_MS)
         self.alarm: Finding | None = None
         self.manager = LinkManager(core, self._dialer, options, self._log)
+
+    def follow_memory_limit(self, size_bytes: int) -> None:
+        self.manager.limit_memory(min(HELD_BYTES_MAX, size_bytes // 16))
 
     def start(self) -> None:
         """Call this when the node takes logins."""

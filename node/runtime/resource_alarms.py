@@ -20,7 +20,7 @@ from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
-from node.system.memory import MemoryAlarm, usable_bytes
+from node.system.memory import MemoryAlarm, MemoryLimit
 
 POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
@@ -40,6 +40,7 @@ class ResourceAlarms:
         store: LmdbStore,
         writer: Writer,
         *,
+        memory_limit: MemoryLimit,
         out_of_memory: OomRecovery,
         holders: MemoryHolders,
     ) -> None:
@@ -54,7 +55,8 @@ class ResourceAlarms:
         self._host = core.host
         self._environment = store.environment
         self._writer = writer
-        self._memory_alarm = MemoryAlarm(config.memory_bytes_max or usable_bytes())
+        self._memory_limit = memory_limit
+        self._memory_alarm = MemoryAlarm(memory_limit.size_bytes)
         self._driver: Driver | None = None  # while it runs
         self._measured_ms = 0
         # Measuring fills the reserve up, and that waits for a disk that stalls.
@@ -84,6 +86,7 @@ class ResourceAlarms:
                 self._thread, self._disk_alarm.poll, now_ms
             )
             self._disk_measurement.add_done_callback(self._on_measured)
+        self._memory_alarm.limit_bytes = self._memory_limit.poll()
         shortage = self._memory_alarm.poll()
         if shortage and not self._memory_shortage:
             self._memory_holders.restart()

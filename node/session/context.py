@@ -1,7 +1,7 @@
 """What all sessions of a node share: the port to the groups, pending requests, consumers, flow control and output."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from cluster.replication.envelope import FREEZE_MS_MAX
@@ -204,6 +204,14 @@ class SessionContext:
             self.channel_counts[user] = count
         else:
             del self.channel_counts[user]
+
+    def resize_budgets(self, options: SessionOptions) -> None:
+        """Take the budgets of these options. `Frontend.set_headroom` resizes those that also shrink with the room."""
+        self.options = replace(
+            self.options, node_bytes_max=options.node_bytes_max, budget_bytes_max=options.budget_bytes_max
+        )
+        self.transactions.bytes_max = options.node_bytes_max
+        self.input_budget.budget.bytes_max = options.budget_bytes_max
 
 
 def drop_leftovers(

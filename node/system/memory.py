@@ -60,6 +60,8 @@ SCATTERED_ALARM_SHARE = 0.875
 LARGE_HOLE_BYTES_MIN = 512 << 10
 RECLAIM_INTERVAL_S = 2.0
 """Least time between two calls of `reclaim`. One takes some milliseconds."""
+LIMIT_INTERVAL_S = 1.0
+"""Least time between two readings of the limits."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
@@ -123,6 +125,7 @@ class MemoryAlarm:
         usage, reclaim, process_limit, clock: replaced in tests.
 
     Attributes:
+        limit_bytes: it may be changed between two polls.
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
         input_bytes: like `free_bytes`, without scattered memory. It is the room for unfinished messages.
     """
@@ -136,7 +139,7 @@ class MemoryAlarm:
         process_limit: Callable[[int], int] = process_limit,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._limit_bytes = limit_bytes
+        self.limit_bytes = limit_bytes
         self._usage = usage
         self._reclaim = reclaim
         self._process_limit = process_limit
@@ -171,7 +174,7 @@ class MemoryAlarm:
         data, scattered = used.data - reusable.large_holes, reusable.objects + reusable.small_holes
         gauges = [
             _Gauge(
-                "that the node may use (memory_bytes_max)", self._limit_bytes, used.resident, reusable.objects
+                "that the node may use (memory_bytes_max)", self.limit_bytes, used.resident, reusable.objects
             ),
             _Gauge("that RLIMIT_DATA allows", data_max, data, scattered),
             _Gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
@@ -319,15 +322,65 @@ def trim() -> None:
         ctypes.CDLL(None).malloc_trim(0)
 
 
+class MemoryLimit:
+    """The memory that this process may count on. A container or a machine can be resized while it runs.
+
+    Args:
+        configured_bytes: its share of `memory_bytes_max`, or 0. That cannot give it more than its container has.
+        processes: so many share the machine or the container.
+        root, clock: replaced in tests.
+
+    Attributes:
+        size_bytes: as of the last `poll`.
+        followers: each is called with a new size.
+    """
+
+    def __init__(
+        self,
+        configured_bytes: int = 0,
+        *,
+        processes: int = 1,
+        root: Path = Path("/"),
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._configured_bytes, self._processes, self._clock = configured_bytes, processes, clock
+        self._cgroup_bytes = {
+            str(file): sys.maxsize for file in _cgroup_files(root) if os.access(file, os.R_OK)
+        }
+        self._due_s = 0.0
+        self.size_bytes = self._read()
+        self.followers: list[Callable[[int], None]] = []
+
+    def poll(self) -> int:
+        """Returns `size_bytes`."""
+        if (now_s := self._clock()) >= self._due_s:
+            self._due_s = now_s + LIMIT_INTERVAL_S
+            before_bytes, self.size_bytes = self.size_bytes, self._read()
+            for follow in self.followers if self.size_bytes != before_bytes else ():
+                follow(self.size_bytes)
+        return self.size_bytes
+
+    def _read(self) -> int:
+        for file in self._cgroup_bytes:
+            with contextlib.suppress(
+                OSError, ValueError
+            ):  # such as for lack of a descriptor: the last one stands
+                (field,) = read_fields(file)
+                self._cgroup_bytes[file] = sys.maxsize if field == b"max" else int(field)
+        container_bytes = min(self._cgroup_bytes.values(), default=sys.maxsize)
+        if self._configured_bytes:
+            return min(self._configured_bytes, container_bytes // self._processes)
+        of_process = filter(None, map(process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
+        return min(_PAGE_BYTES * os.sysconf("SC_PHYS_PAGES"), container_bytes, *of_process) // self._processes
+
+
 def usable_bytes(root: Path = Path("/")) -> int:
-    """The memory available to this process: the lowest of physical memory, cgroup limit, RLIMIT_DATA and RLIMIT_AS."""
-    machine = _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")
-    of_process = filter(None, map(process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
-    return min([machine, *of_process, *_cgroup_limits(root)])
+    """The memory that is available now: the lowest of physical memory, cgroup limit, RLIMIT_DATA and RLIMIT_AS."""
+    return MemoryLimit(root=root).size_bytes
 
 
-def _cgroup_limits(root: Path) -> Iterator[int]:
-    """The memory limits of the process's cgroup (version 1 or 2) and of its ancestors."""
+def _cgroup_files(root: Path) -> Iterator[Path]:
+    """Where the memory limits of the process's cgroup (version 1 or 2) and of its ancestors may be."""
     with contextlib.suppress(OSError):
         for line in (root / "proc/self/cgroup").read_text().splitlines():
             _, controllers, path = line.split(":", 2)
@@ -340,5 +393,4 @@ def _cgroup_limits(root: Path) -> Iterator[int]:
             # In a container the path is often that of the machine, and only the top is there.
             parts = path.strip("/").split("/")
             for depth in range(len(parts) + 1):
-                with contextlib.suppress(OSError, ValueError):  # not there, or "max": no limit
-                    yield int(top.joinpath(*parts[:depth], name).read_text())
+                yield top.joinpath(*parts[:depth], name)

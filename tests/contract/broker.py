@@ -92,7 +92,7 @@ class Broker(SimCluster):
         )
 
     def session_options(self) -> SessionOptions:
-        return session_options(self.config)
+        return session_options(self.config, self.config.memory_bytes_max)
 
     def services(self, core: NodeCore) -> list[Service]:
         return services_of(self.config, core)

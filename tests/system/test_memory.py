@@ -1,6 +1,7 @@
 """A node in a container has the container's memory, not the machine's."""
 
 import ctypes
+import itertools
 import os
 import subprocess
 import sys
@@ -8,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from node.system.memory import TRIM_POLLS_MAX, CycleCollector, HeapTrimmer, usable_bytes
+from node.system.memory import TRIM_POLLS_MAX, CycleCollector, HeapTrimmer, MemoryLimit, usable_bytes
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -187,3 +188,24 @@ def test_thread_takes_little_of_the_data_limit_and_reaches_the_recursion_limit()
     output = subprocess.run([sys.executable, "-c", THREAD], capture_output=True, text=True, check=True).stdout
     taken_bytes, outcome = output.split()
     assert (int(taken_bytes) < 4 << 20, outcome) == (True, "survived")
+
+
+@pytest.mark.parametrize(
+    ("configured_mib", "processes", "sizes_mib"), [(0, 1, [256, 32]), (0, 2, [128, 16]), (100, 1, [100, 32])]
+)
+def test_limit_follows_a_container_that_is_resized(
+    tmp_path: Path, configured_mib: int, processes: int, sizes_mib: list[int]
+) -> None:
+    file = tmp_path / "sys/fs/cgroup/memory.max"
+    for path, text in {tmp_path / "proc/self/cgroup": "0::/", file: str(64 * MIB)}.items():
+        path.parent.mkdir(parents=True)
+        path.write_text(text)
+    clock, followed = itertools.count().__next__, list[int]()
+    limit = MemoryLimit(configured_mib * MIB, processes=processes, root=tmp_path, clock=clock)
+    limit.followers.append(followed.append)
+    for mib in (64, 256, 32):
+        file.write_text(str(mib * MIB))
+        limit.poll()
+    file.unlink()  # a limit that cannot be read has not gone
+    limit.poll()
+    assert followed == [mib * MIB for mib in sizes_mib]

@@ -45,14 +45,16 @@ HEADERS_BYTES_MAX: Final = 8 << 10
 class Bodies:
     """The long bodies of all users. Like unfinished messages, they take turns, and a user within its share goes on."""
 
-    def __init__(self, bytes_max: int) -> None:
-        self._budget: Budget[StreamReader] = Budget(bytes_max, ())
+    def __init__(self, bytes_max: Callable[[], int]) -> None:
+        self._bytes_max = bytes_max
+        self._budget: Budget[StreamReader] = Budget(bytes_max(), ())
         self._waiting: FairQueue[StreamReader] = FairQueue()
         self._changed = asyncio.Event()
 
     async def reserve(self, body: StreamReader, user: Tenant, size_bytes: int) -> None:
         """Wait for room. Meanwhile, requests whose bodies come too slowly are refused."""
         budget = self._budget
+        budget.bytes_max = self._bytes_max()
         if not budget.is_within_share(user, size_bytes):
             self._waiting.add(body, NO_TENANT)
             try:

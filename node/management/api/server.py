@@ -81,7 +81,7 @@ class Api:
         self._node = managed
         self._failed_logins = failed_logins
         self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
-        self._bodies = Bodies(managed.view.options.budget_bytes_max)
+        self._bodies = Bodies(lambda: managed.view.options.budget_bytes_max)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:

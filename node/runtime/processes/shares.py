@@ -6,7 +6,7 @@ from cluster.roster import member_name
 from node.config.addresses import Address
 from node.config.settings import Config, ConfigError
 from node.runtime.processes.directories import directory_of
-from node.system.memory import usable_bytes
+from node.system.memory import MemoryLimit, usable_bytes
 
 MEMORY_BYTES_MIN = 128 << 20
 """With less, the memory alarm of a process would never end."""
@@ -38,10 +38,10 @@ def address_of(config: Config, first: Address, process: int) -> Address:
 
 def with_process_limits(config: Config, process: int) -> Config:
     """The settings with a process's share of the node's limits."""
-    count = max(config.processes, process)  # a surplus process is only there until it is drained
+    count = _sharing_count(config, process)
     store_bytes = _store_bytes(config, process, count)
     shares = {
-        "memory_bytes_max": (config.memory_bytes_max or usable_bytes()) // count,
+        "memory_bytes_max": config.memory_bytes_max // count,
         "connections_max": -(-config.connections_max // count),
         "copy_bytes_per_s_max": max(config.copy_bytes_per_s_max // count, 64 << 10),
         "store_size_bytes_max": store_bytes,
@@ -49,6 +49,16 @@ def with_process_limits(config: Config, process: int) -> Config:
     if config.disk_free_bytes_min >= store_bytes:
         shares["disk_free_bytes_min"] = store_bytes // 2
     return config.model_copy(update=shares)
+
+
+def memory_limit_of(config: Config, process: int) -> MemoryLimit:
+    """`config` has the limits of that process already."""
+    return MemoryLimit(config.memory_bytes_max, processes=_sharing_count(config, process))
+
+
+def _sharing_count(config: Config, process: int) -> int:
+    """A surplus process is only there until it is drained."""
+    return max(config.processes, process)
 
 
 def _store_bytes(config: Config, process: int, count: int) -> int:

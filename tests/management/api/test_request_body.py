@@ -26,7 +26,7 @@ START = '{"properties":{},"routing_key":"q","payload_encoding":"string","payload
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> ApiDriver:
     api, bodies = ApiDriver(), request_body.Bodies
-    monkeypatch.setattr("node.management.api.server.Bodies", lambda _: bodies(BUDGET_BYTES))
+    monkeypatch.setattr("node.management.api.server.Bodies", lambda _: bodies(lambda: BUDGET_BYTES))
     for user in USERS:
         api.add_user(user, "management", vhost="/")
     return api

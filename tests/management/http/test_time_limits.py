@@ -34,7 +34,7 @@ class Scene:
         self.begun.set()
         await self.may_end.wait()
         try:
-            await request_body._read(request, 1 << 30, request_body.Bodies(0), None)
+            await request_body._read(request, 1 << 30, request_body.Bodies(lambda: 0), None)
         except errors.ApiError as error:
             return web.Response(status=error.status)
         return web.Response(body=b"1" * self.size_bytes)
