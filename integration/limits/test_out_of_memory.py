@@ -30,7 +30,9 @@ def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(t
         (node,) = cluster.nodes
         node.api("PUT", "parameters/shovel/%2F/s", {"value": SHOVEL})
         assert wait_for(lambda: _link_state(node)[0] == "running", 60)
-        resource.prlimit(node.pid, resource.RLIMIT_DATA, (_data_bytes(node) * 21 // 20, resource.RLIM_INFINITY))
+        resource.prlimit(
+            node.pid, resource.RLIMIT_DATA, (_data_bytes(node) * 21 // 20, resource.RLIM_INFINITY)
+        )
         assert wait_for(lambda: "memory alarm" in (node.home / "data" / "warren.memory").read_text(), 60)
         node.kill()
         node.start()

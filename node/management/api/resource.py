@@ -12,6 +12,9 @@ from node.management.api.responses.pagination import Listing
 
 METHODS = ("GET", "PUT", "POST", "DELETE", "PATCH")
 
+LARGE_MESSAGE_BYTES = 16 << 20
+"""What a message is taken to have before it is read."""
+
 
 @dataclass(slots=True)
 class Created:
@@ -79,12 +82,15 @@ class Resource:
         operation: the OpenAPI operation id without its method; by default the name of the class. Generated clients
             depend on it, so a class that is renamed gives its old name here.
 
+    `message_bytes` is about the most that a handler reads of messages. A request waits until there is room for that.
+
     `required_versions` has, by method, what the cluster must have reached before the handler runs. A handler whose own
     refusals come first, or whose input decides it, calls `ApiRequest.require`.
     """
 
     registered: ClassVar[list["Resource"]] = []
     required_versions: ClassVar[Mapping[str, Behaviour]] = {}
+    message_bytes: ClassVar[int] = 0
     parts: ClassVar[tuple[str, ...]]
     read_tag: ClassVar[Tag] = Tag.MANAGEMENT
     write_tag: ClassVar[Tag] = Tag.MANAGEMENT

@@ -1,7 +1,7 @@
 """Dispatches HTTP requests to resources: authentication, authorization by tag, and response encoding."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -43,8 +43,17 @@ from node.management.api.resource import (
 )
 from node.management.api.responses.byte_stream import ByteStream, write_stream
 from node.management.api.responses.csv_export import stream_csv
-from node.management.api.responses.json_writer import buffer_body, encode_json, stream_batches, stream_json
+from node.management.api.responses.json_writer import (
+    LARGE_BODY_BYTES,
+    buffer_body,
+    join,
+    stream_batches,
+    stream_bytes,
+    stream_json,
+    stream_value,
+)
 from node.management.api.responses.pagination import Listing, is_unpaginated, select_columns
+from node.management.api.responses.response_budget import SMALL_BYTES_MAX, Claim, ResponseBudget
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
@@ -82,6 +91,7 @@ class Api:
         self._failed_logins = failed_logins
         self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
         self._bodies = Bodies(lambda: managed.view.options.budget_bytes_max)
+        self._responses = ResponseBudget(managed.view)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
@@ -142,26 +152,36 @@ class Api:
         lock = self._user_locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
         async with lock:
             request = replace(request, content=await read_content(http, resource, request, self._bodies))
-            result = await _call_handler(resource, request)
-            if isinstance(result, EventStream):
-                poll = partial(self._poll, http, request, result.paths)
-                return await stream_events(http, poll, self._health)
-            if isinstance(result, ByteStream):
-                http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
-                return await write_stream(http, result)
-            if isinstance(result, Listing) and is_unpaginated(http.query):
-                response = await _list_response(result, http.query)
-                if http.method == "HEAD" and not isinstance(response.body, bytes):
-                    response.body = None  # aiohttp would send the end of a compressed stream
-            else:
-                response = await _to_response(result, http.query)
-            response.headers.extend(request.response_headers)
-            if resource.is_long or not isinstance(response.body, bytes | None):
-                # Write under the lock, so that a slow reader pins one such response, not one per request.
-                # And `answer` must see a failure in a body that is made as it is sent.
-                with suppress(ConnectionError):
-                    await _add_common_headers(response).prepare(http)
-                    await response.write_eof()
+            with self._responses.claim(request.caller.name, is_repeatable=request.method == "GET") as claim:
+                return await self._respond(http, resource, request, claim)
+
+    async def _respond(
+        self, http: web.Request, resource: Resource, request: ApiRequest, claim: Claim
+    ) -> web.StreamResponse:
+        if request.method != "DELETE":  # which frees memory
+            await claim.reserve(resource.message_bytes)
+        result = await _call_handler(resource, request)
+        if isinstance(result, EventStream):
+            poll = partial(self._poll, http, request, result.paths)
+            return await stream_events(http, poll, self._health)
+        if isinstance(result, ByteStream):
+            http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
+            return await write_stream(http, result)
+        if isinstance(result, Listing) and is_unpaginated(http.query):
+            response = await _list_response(result, http.query, claim)
+        else:
+            response = await _to_response(result, http.query, partial(_buffer, claim))
+        del result  # a slow reader pins only what is counted
+        is_streamed = not isinstance(response.body, bytes | None)
+        if http.method == "HEAD" and is_streamed:
+            response.body = None  # aiohttp would send the end of a compressed stream
+        response.headers.extend(request.response_headers)
+        if resource.is_long or is_streamed or claim.size_bytes > SMALL_BYTES_MAX:
+            # Write while the response has its claim and its user's lock, because a slow reader pins it.
+            # And `answer` must see a failure in a body that is made as it is sent.
+            with suppress(ConnectionError):
+                await _add_common_headers(response).prepare(http)
+                await response.write_eof()
         return response
 
     def _health(self) -> object:
@@ -179,7 +199,8 @@ class Api:
         if isinstance(identity, str):
             return None
         request = replace(request, caller=self._node.changes.caller(identity))
-        return [await _get_watched(request, target) for target in paths]
+        with self._responses.claim(request.caller.name, is_repeatable=True) as claim:
+            return [await _get_watched(request, target, claim) for target in paths]
 
 
 def _refuse(http: web.Request, error: Exception) -> web.StreamResponse:
@@ -198,7 +219,7 @@ def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
         raise errors.not_allowed(NEEDS_TLS_TEXT)
 
 
-async def _get_watched(request: ApiRequest, target: str) -> web.Response:
+async def _get_watched(request: ApiRequest, target: str, claim: Claim) -> web.Response:
     """The response for one watched path, as if the caller had requested it directly."""
     path, _, query_string = target.partition("?")
     query = dict(parse_qsl(query_string, keep_blank_values=True))
@@ -214,7 +235,7 @@ async def _get_watched(request: ApiRequest, target: str) -> web.Response:
         result = await _call_handler(resource, request)
         if isinstance(result, EventStream):
             raise errors.bad_request("this is a stream itself")
-        return await _to_response(result, query)
+        return await _to_response(result, query, partial(_join, claim))
     except _HANDLED_ERRORS as error:
         return _error_response(error)
 
@@ -257,23 +278,42 @@ async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
     return await handler(request)
 
 
-async def _list_response(listing: Listing[Any], query: Mapping[str, str]) -> web.Response:
+async def _list_response(listing: Listing[Any], query: Mapping[str, str], claim: Claim) -> web.Response:
     if query.get("format") == "csv":
         pieces, kind = stream_csv(listing.batches(query), query.get("columns", "")), "text/csv; charset=utf-8"
     else:
         pieces, kind = stream_batches(listing.batches(query)), "application/json"
-    body, size_bytes = await buffer_body(pieces)
+    return await _buffer(claim, pieces, kind)
+
+
+async def _buffer(claim: Claim, pieces: AsyncIterator[bytes], kind: str = "application/json") -> web.Response:
+    body, size_bytes = await buffer_body(pieces, claim.add)
     return web.Response(body=body, headers={"Content-Type": kind, "Content-Length": str(size_bytes)})
 
 
-async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response:
+async def _join(claim: Claim, pieces: AsyncIterator[bytes]) -> web.Response:
+    """Like `_buffer`, for an event, which needs its body in one piece."""
+    parts = []
+    async for piece in pieces:
+        claim.add(len(piece))
+        parts.append(piece)
+    return web.Response(body=await join(parts), content_type="application/json")
+
+
+async def _to_response(
+    result: Result,
+    query: Mapping[str, str],
+    collect: Callable[[AsyncIterator[bytes]], Awaitable[web.Response]],
+) -> web.Response:
     if result is None:
         return web.Response(status=204)
     if isinstance(result, Created):
         headers = {"Location": result.location} if result.location is not None else {}
         return web.Response(status=201, headers=headers)
     if isinstance(result, Payload):
-        return web.Response(body=result.body, headers={"Content-Disposition": "attachment"})
+        body = stream_bytes(result.body) if len(result.body) > LARGE_BODY_BYTES else result.body
+        headers = {"Content-Disposition": "attachment", "Content-Length": str(len(result.body))}
+        return web.Response(body=body, headers=headers)
     if isinstance(result, LargeRows):
         return web.Response(body=stream_json(result.rows), content_type="application/json")
     if isinstance(result, HealthCheckFailed):
@@ -283,7 +323,7 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
         value = await result.answer(query)
     elif isinstance(result, dict):
         value = select_columns(result, query.get("columns", ""))
-    return web.Response(body=await encode_json(value), content_type="application/json")
+    return await collect(stream_value(value))
 
 
 def _api_error(error: Exception) -> errors.ApiError:

@@ -8,8 +8,10 @@ import asyncio
 import json
 import math
 import zlib
-from collections.abc import AsyncIterator, Iterator, Sequence
-from itertools import islice
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from itertools import chain, islice
 from typing import Any, Final
 
 from node.message.field_types import shown_bytes
@@ -20,7 +22,7 @@ BATCH_ROWS: Final = 5
 SHORT_MEMBERS_MAX: Final = 10
 """A list or an object with no more members is encoded in one step."""
 LARGE_BODY_BYTES: Final = 1 << 20
-"""From this size on, parts are joined in a thread, and a list is kept compressed until it is sent."""
+"""From this size on, parts are joined in a thread, and a body is kept compressed until it is sent."""
 CHUNK_BYTES: Final = 256 << 10
 
 
@@ -30,9 +32,31 @@ class EncodedRow(bytes):
     __slots__ = ()
 
 
+@dataclass(slots=True, frozen=True)
+class LongText:
+    """A string that is made and encoded in pieces, because JSON may take six times the `size_bytes` of its source."""
+
+    pieces: Callable[[], Iterator[str]]
+    size_bytes: int
+
+
+class _HasLongText(Exception):
+    """`dump` has met one. Searching each value for them beforehand would slow all responses."""
+
+
 async def encode_json(value: Any) -> bytes:
-    """An iterator is encoded as a list; None in it stands for a filtered-out row."""
-    return await join(await _parts(value))
+    """All of `stream_value`."""
+    return await join([piece async for piece in stream_value(value)])
+
+
+async def stream_value(value: Any) -> AsyncIterator[bytes]:
+    """JSON in pieces. Long texts, lists and objects are encoded incrementally, also inside an object.
+
+    An iterator is encoded as a list; None in it stands for a filtered-out row.
+    """
+    for piece in _pieces(value):
+        yield piece
+        await yield_if_due()
 
 
 async def stream_batches(batches: AsyncIterator[Iterator[Any]]) -> AsyncIterator[bytes]:
@@ -46,40 +70,54 @@ async def stream_batches(batches: AsyncIterator[Iterator[Any]]) -> AsyncIterator
     yield b"]" if sign == b"," else b"[]"
 
 
-async def buffer_body(pieces: AsyncIterator[bytes]) -> tuple[bytes | AsyncIterator[bytes], int]:
+async def buffer_body(
+    pieces: AsyncIterator[bytes], charge: Callable[[int], None]
+) -> tuple[bytes | AsyncIterator[bytes], int]:
     """A body and its length. It is complete before its first byte is sent, so that a failure still gets its status.
 
-    A long one waits in compressed chunks, which take little memory because rows are much alike.
+    A long one waits in compressed chunks, which take little memory because rows are much alike. `charge` gets
+    the size of each chunk that waits, and may raise.
     """
 
-    async def take(size_bytes: int) -> bytes:
-        taken = bytearray()
-        while len(taken) < size_bytes and (piece := await anext(pieces, None)) is not None:
-            taken += piece
-        return bytes(taken)
-
     async def chunks() -> AsyncIterator[bytes]:
-        yield first
-        for each in rest:
+        for each in plain:
+            yield each
+        for each in compressed:
             yield zlib.decompress(each)
             await yield_if_due()
 
-    first = await take(LARGE_BODY_BYTES)
-    rest: list[bytes] = []
-    body_bytes = len(first)
-    while chunk := await take(CHUNK_BYTES):
-        rest.append(zlib.compress(chunk, zlib.Z_BEST_SPEED))
+    plain: list[bytes] = []
+    compressed: list[bytes] = []
+    body_bytes = 0
+    while chunk := await _take(pieces):
+        kept = plain if body_bytes < LARGE_BODY_BYTES else compressed
+        kept.append(chunk if kept is plain else zlib.compress(chunk, zlib.Z_BEST_SPEED))
+        charge(len(kept[-1]))
         body_bytes += len(chunk)
-    return chunks() if rest else first, body_bytes
+    return chunks() if compressed else b"".join(plain), body_bytes
 
 
 async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
-    """A JSON list, row by row. A row is built only after the previous one has been sent."""
-    yield b"["
-    for number, row in enumerate(map(dump, rows)):
-        yield b"," + row if number else row
+    """A JSON list in chunks. Each is built only after the previous one has been sent."""
+
+    async def encode() -> AsyncIterator[bytes]:
+        yield b"["
+        for number, row in enumerate(rows):
+            yield b"," if number else b""
+            async for piece in stream_value(row):
+                yield piece
+        yield b"]"
+
+    pieces = encode()
+    while chunk := await _take(pieces):
+        yield chunk
+
+
+async def stream_bytes(body: bytes) -> AsyncIterator[bytes]:
+    """Compression, TLS and the socket would each copy a body that they got at once."""
+    for at in range(0, len(body), CHUNK_BYTES):
+        yield body[at : at + CHUNK_BYTES]
         await yield_if_due()
-    yield b"]"
 
 
 async def join(parts: Sequence[bytes | memoryview]) -> bytes:
@@ -88,32 +126,50 @@ async def join(parts: Sequence[bytes | memoryview]) -> bytes:
     return await asyncio.to_thread(b"".join, parts)
 
 
-async def _parts(value: Any) -> list[bytes | memoryview]:
-    """JSON in parts. Long lists and objects are encoded incrementally, also inside an object."""
-    if isinstance(value, Iterator):
-        return await _encode_list(value, has_gaps=True)
-    if isinstance(value, list) and _is_long(value):
-        return await _encode_list(iter(value), has_gaps=False)
-    if not isinstance(value, dict) or not any(map(_is_long, [value, *value.values()])):
-        return [dump(value)]
-    parts: list[bytes | memoryview] = []
-    for name, member in value.items():
-        parts += [b"," if parts else b"{", dump(str(name)), b":", *await _parts(member)]
-        await yield_if_due()
-    return [*parts, b"}"]
+async def _take(pieces: AsyncIterator[bytes]) -> bytes:
+    """The next chunk. It is empty at the end."""
+    taken = bytearray()
+    while len(taken) < CHUNK_BYTES and (piece := await anext(pieces, None)) is not None:
+        taken += piece
+    return bytes(taken)
+
+
+def _pieces(value: Any) -> Iterator[bytes]:
+    if isinstance(value, LongText):
+        return chain([b'"'], (dump(piece)[1:-1] for piece in value.pieces()), [b'"'])
+    if not any(map(_is_long, [value, *value.values()] if isinstance(value, dict) else [value])):
+        with suppress(_HasLongText):
+            return iter([dump(value)])
+    return _object_pieces(value) if isinstance(value, dict) else _list_pieces(value)
 
 
 def _is_long(value: Any) -> bool:
     return isinstance(value, Iterator) or (isinstance(value, list | dict) and len(value) > SHORT_MEMBERS_MAX)
 
 
-async def _encode_list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryview]:
-    parts: list[bytes | memoryview] = [b"["]
+def _object_pieces(members: dict[Any, Any]) -> Iterator[bytes]:
+    for number, (name, member) in enumerate(members.items()):
+        yield (b"," if number else b"{") + dump(str(name)) + b":"
+        yield from _pieces(member)
+    yield b"}"
+
+
+def _list_pieces(members: Iterable[Any]) -> Iterator[bytes]:
+    """Each batch gives a piece, even if all its rows are filtered out, because it has taken time."""
+    rows, comma = iter(members), b""
+    yield b"["
     while batch := list(islice(rows, BATCH_ROWS)):
-        if present := [row for row in batch if row is not None] if has_gaps else batch:
-            parts += [b"," if len(parts) > 1 else b"", _dump_rows(present)]
-        await yield_if_due()
-    return [*parts, b"]"]
+        if present := [row for row in batch if row is not None] if rows is members else batch:
+            try:
+                yield comma + _dump_rows(present)
+            except _HasLongText:
+                for number, row in enumerate(present):
+                    yield b"," if number else comma
+                    yield from _pieces(row)
+            comma = b","
+        else:
+            yield b""
+    yield b"]"
 
 
 def _dump_rows(rows: list[Any]) -> bytes:
@@ -125,7 +181,7 @@ def dump(value: Any) -> bytes:
     try:
         return _encode(value).encode()
     except ValueError:
-        return json.dumps(_stringify_non_finite(value), separators=(",", ":"), default=_encode_bytes).encode()
+        return json.dumps(_stringify_non_finite(value), separators=(",", ":"), default=_encode_other).encode()
 
 
 def _stringify_non_finite(value: Any) -> Any:
@@ -137,13 +193,15 @@ def _stringify_non_finite(value: Any) -> Any:
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 
-def _encode_bytes(value: object) -> object:
+def _encode_other(value: object) -> object:
     """Bytes, which tables of AMQP may hold and JSON may not."""
+    if isinstance(value, LongText):
+        raise _HasLongText
     if isinstance(value, bytes):
         return shown_bytes(value)
     raise TypeError(f"{type(value).__name__} has no JSON")
 
 
 _encode: Final = json.JSONEncoder(
-    separators=(",", ":"), default=_encode_bytes, allow_nan=False, check_circular=False
+    separators=(",", ":"), default=_encode_other, allow_nan=False, check_circular=False
 ).encode

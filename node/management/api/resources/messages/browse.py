@@ -1,7 +1,6 @@
 """`.../messages`: browse a queue without consuming messages or marking them redelivered."""
 
 import sys
-from base64 import b64encode
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import fields, replace
@@ -19,11 +18,12 @@ from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, is_number, takes
 from node.management.api.request import ApiRequest
-from node.management.api.resource import Payload, Resource
+from node.management.api.resource import LARGE_MESSAGE_BYTES, Payload, Resource
 from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.moved_ids import translate
+from node.management.api.resources.messages.payloads import show_payload
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import (
     NUMBER_DIGITS_MAX,
@@ -56,6 +56,8 @@ class BrowseParams(SearchParams):
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
     """The messages of a queue or a stream."""
+
+    message_bytes = PAGE_BYTES_MAX
 
     @takes(query=BrowseParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
@@ -92,6 +94,8 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
 
 class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payload", is_long=True):
     """The payload of one message."""
+
+    message_bytes = LARGE_MESSAGE_BYTES
 
     async def get(self, request: ApiRequest) -> Payload:
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
@@ -263,21 +267,6 @@ def shown_properties(properties: BasicProperties) -> dict[str, Any]:
     """The properties that are set, by name. The headers are not copied: they may be large."""
     values = {each.name: getattr(properties, each.name) for each in fields(properties)}
     return {name: value for name, value in values.items() if value is not None}
-
-
-def show_payload(payload: bytes, *, is_whole: bool) -> dict[str, str]:
-    """Show a body or its beginning: as text if it is UTF-8, and otherwise in base64."""
-    try:
-        text = payload.decode()
-    except UnicodeDecodeError as error:
-        if is_whole or error.end < len(payload):
-            return show_base64(payload)
-        text = payload[: error.start].decode()  # the last character was cut
-    return {"payload": text, "payload_encoding": "string"}
-
-
-def show_base64(payload: bytes) -> dict[str, str]:
-    return {"payload": b64encode(payload).decode(), "payload_encoding": "base64"}
 
 
 async def add_consumer_details(request: ApiRequest, messages: list[dict[str, Any]]) -> None:

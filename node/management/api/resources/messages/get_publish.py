@@ -9,7 +9,8 @@ from node.management.api.parsing.models import Count, Model, Properties, takes
 from node.management.api.queue_client import FetchedMessage
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
-from node.management.api.resources.messages.browse import show_base64, show_payload, shown_properties
+from node.management.api.resources.messages.browse import shown_properties
+from node.management.api.resources.messages.payloads import show_base64, show_payload
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
@@ -19,6 +20,8 @@ from node.system.cooperative import drain
 
 GET_BYTES_MAX = 16 << 20
 """No further message is fetched beyond this: all of them stay in memory until the response is sent."""
+FETCHED_BYTES = 2 << 10
+"""What a fetched message may take beside its bytes, here and in its queue. Many small ones must fit into memory too."""
 OUTCOME_BY_ACKMODE = {
     "ack_requeue_false": Disposition.ACK,
     "reject_requeue_false": Disposition.REJECT,
@@ -45,6 +48,8 @@ class PublishBody(Model):
 class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
     """Messages from the head of a queue."""
 
+    message_bytes = GET_BYTES_MAX
+
     @takes(GetBody)
     async def post(self, request: ApiRequest) -> LargeRows:
         """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
@@ -52,8 +57,9 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
         deliveries: list[FetchedMessage] = []
         size_bytes = 0
+        count = min(body.count, max(request.view.free_memory_bytes(), GET_BYTES_MAX) // FETCHED_BYTES)
         async with request.client() as client:
-            while len(deliveries) < body.count and size_bytes < GET_BYTES_MAX:
+            while len(deliveries) < count and size_bytes < GET_BYTES_MAX:
                 if (delivery := await client.get(request["queue"])) is None:
                     break
                 deliveries.append(delivery)

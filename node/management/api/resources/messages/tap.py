@@ -18,7 +18,8 @@ from node.management.api.parsing.models import Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.amqp10 import show_amqp10
-from node.management.api.resources.messages.browse import show_payload, shown_properties
+from node.management.api.resources.messages.browse import shown_properties
+from node.management.api.resources.messages.payloads import show_payload
 from node.management.api.resources.topology.exchanges import find_exchange
 from node.management.tap_queries import ReadTap
 from node.message.field_types import shown

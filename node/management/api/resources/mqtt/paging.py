@@ -9,6 +9,7 @@ from pydantic import Field
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model
 from node.management.api.request import ApiRequest
+from node.management.api.responses.json_writer import LongText
 from node.management.api.responses.pagination import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX
 from node.management.interfaces import Command, UnansweredError
 from node.session.clients.client import Row
@@ -40,6 +41,7 @@ async def page_of(rows: Rows, params: PageParams) -> dict[str, Any]:
             items.append(row)
             last = cursor
             size += sum([len(value) for value in row.values() if isinstance(value, str)])
+            size += sum([value.size_bytes for value in row.values() if isinstance(value, LongText)])
     return {"items": items, "next": None}
 
 

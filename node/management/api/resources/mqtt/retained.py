@@ -16,8 +16,8 @@ from node.errors import AccessRefused
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest
-from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import show_payload
+from node.management.api.resource import LARGE_MESSAGE_BYTES, Resource
+from node.management.api.resources.messages.payloads import show_payload
 from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
 from node.message import codec
 from node.protocols.mqtt.message import Header
@@ -65,6 +65,8 @@ class RetainedMessages(Resource, path="mqtt/retained/{vhost}"):
 
 class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=True):
     """The retained MQTT message of one topic."""
+
+    message_bytes = LARGE_MESSAGE_BYTES
 
     @takes(query=OneParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
