@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from cluster.replication.steps import Steps
 from cluster.replication.version import RELEASE_0_4
-from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout, returned
+from node.broker.queues.checkpoint import blocks, consumers, duplicates, header, histories, layout
 from node.broker.queues.checkpoint.layout import (
     HEADER,
     QUEUE_KEY,
@@ -12,7 +12,7 @@ from node.broker.queues.checkpoint.layout import (
     RunDecoder,
 )
 from node.broker.queues.kind import Blocks
-from node.broker.queues.legacy import unpacked
+from node.broker.queues.legacy import returned, unpacked
 from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.unused import EMPTY_DICT

@@ -7,9 +7,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint import blocks, consumers, layout, machine_rows, queue_rows, returned
+from node.broker.queues.checkpoint import blocks, consumers, layout, machine_rows, queue_rows
 from node.broker.queues.checkpoint.layout import QUEUE_KEY, RUN, RunDecoder
 from node.broker.queues.kinds import kind_for
+from node.broker.queues.legacy import returned
 from node.broker.queues.ordering.rows import PARKED_RUNS_PART
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.digest_log import DigestLog
