@@ -44,6 +44,8 @@ import node.session.flow_control.consumer_lag
 import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
+from node.broker.queues.ordering import fair_order
+from node.broker.queues.state import returned, sorted_records
 from node.protocols.mqtt.options import MqttOptions
 from node.session.forwarding import dead_letter_windows
 from node.session.topology import request_batcher
@@ -123,6 +125,14 @@ FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.publishing.router, "QUEUES_PER_STEP", (16, 16_384)),
 )
 """Small ones make a few dozen queues a wide fanout."""
+
+PACKING: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (returned, "BLOCK_RUNS", (1, 4, 256)),
+    (sorted_records, "PAGE_RECORDS", (2, 256)),
+    (sorted_records, "DICT_ITEMS_MAX", (0, 1_024)),
+    (fair_order, "RANKED_KEYS_MAX", (0, 2, 1_024)),
+)
+"""Small ones pack a few returned messages like a backlog."""
 
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.membership.manager, "CONTROL_LOOP_TICKS", (1, 1, 3, 10)),
@@ -230,7 +240,7 @@ class Limits:
             ),
             (request_batcher, "BATCH_REQUESTS_MAX", crowds.choice((2, request_batcher.BATCH_REQUESTS_MAX))),
         ]
-        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS]
+        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS + PACKING]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))

@@ -123,7 +123,7 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
             continue
         begin = start if rank == start[0] else START_POSITION
         if not begin[1]:
-            runs = [] if begin[2] else lane.returned_from(begin[3:], RUNS_AT_ONCE)
+            runs = [] if begin[2] else list(islice(lane.returned.runs_from(begin[3:]), RUNS_AT_ONCE))
             if runs:
                 return [_browsed_run((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
             for parked in () if lane.priority else queue.kind.parked:

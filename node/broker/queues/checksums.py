@@ -91,10 +91,10 @@ def _checksum(queue: Queue) -> int:
 
 def _add_lane(lane: Lane, numbers: list[int]) -> None:
     ready, returned = lane.ready, lane.returned
-    numbers += (lane.priority, lane.head, len(returned))
-    if returned:
-        _add_run(returned[-1], numbers)
-        _add_run(returned[0], numbers)
+    numbers += (lane.priority, lane.head, returned.run_count)
+    if returned.run_count:
+        _add_run(returned.oldest, numbers)
+        _add_run(returned.newest, numbers)
     if lane.packed:
         _add_run(ready[0] if ready else packed.first_run(lane.packed[0][1]), numbers)
         _add_run(lane.tail[-1] if lane.tail else packed.last_run(lane.packed[-1][1]), numbers)

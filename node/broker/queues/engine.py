@@ -31,7 +31,7 @@ ASSIGN_SLICES_MAX = 8192
 DUE_RUNS_PER_APPLY_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
 RETRIED_RUNS_MAX = 100_000
-"""Returned runs are not packed. While so many are ready in a queue, no delayed ones become ready."""
+"""While so many returned runs are ready in a queue, no delayed ones become ready."""
 STEP_TIMERS_MAX = 128
 DETACHED_CONSUMERS_MAX = 1_000
 """With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""

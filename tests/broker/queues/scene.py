@@ -244,7 +244,7 @@ class Scene:
             end = "expired" if uid in machine.leader_tasks().expired else "deleted"
             return " | ".join([end, *self._dead_letters(uid)])
         queue = machine._queues[uid]
-        ready = [run for lane in queue.in_order for run in (*lane.returned[::-1], *lane.runs())]
+        ready = [run for lane in queue.in_order for run in (*lane.returned, *lane.runs())]
         places = {"ready": self._listed(ready)}
         for key, consumer in sorted(queue.consumers.by_key.items()):
             held = self._listed([run for _, chunk in sorted(consumer.chunks.items()) for _, run in chunk])

@@ -6,7 +6,7 @@ from node.broker.queues import browse
 from node.broker.queues.browse import START_POSITION, MessageState
 from node.broker.queues.handlers import admission, reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, refcounts
+from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, refcounts, returned
 from tests.broker.queues.whole_state import state_bytes
 
 Q = 7
@@ -14,7 +14,7 @@ Q = 7
 
 def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a few messages reach all boundaries."""
-    for module in (lane, queue, delayed, admission):
+    for module in (lane, queue, delayed, admission, returned):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
     monkeypatch.setattr(dead_letter_outbox, "RUNS_PER_BLOCK", 2)
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)

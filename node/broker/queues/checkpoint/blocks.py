@@ -1,6 +1,6 @@
 """The rows of ready runs, delayed runs and dead letters since version 18: the packed blocks that are in memory.
 
-Replicas may cut the same runs into different blocks.
+Since version 22, returned runs are among them. Replicas may cut the same runs into different blocks.
 """
 
 import struct
@@ -14,6 +14,7 @@ from node.broker.queues.checkpoint.layout import (
     DELAYED_TAKEN,
     LANE_KEY,
     READY_BLOCK,
+    RETURNED_BLOCK,
     UNIQUE_IDS,
     Rows,
 )
@@ -21,6 +22,7 @@ from node.broker.queues.kind import Blocks
 from node.broker.queues.state import columns, dead_letter_outbox, packed
 from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder
 from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
 
 TAKEN_COUNT = struct.Struct(">I")
 INTERNED_BLOCKS_MAX = 64
@@ -56,6 +58,9 @@ def pack(queue: Queue, version: int) -> Blocks:
     for lane in queue.in_order:
         lane.pack()
         values[READY_BLOCK, lane.priority] = dict(lane.packed)
+        if lane.returned.run_count:
+            returned = lane.returned.pack()
+            values[RETURNED_BLOCK, lane.priority] = returned if version >= Behaviour.RELEASE_1_2 else {}
     if queue.delayed.count:
         queue.delayed.pack()
         delayed = queue.delayed.blocks.items()
@@ -101,6 +106,8 @@ def restore(queue: Queue) -> Steps[None]:
         for number, block in values.items():
             if section == READY_BLOCK:
                 put_ready(queue, priority, number, validated_block(block, packed.RUN_COLUMN_COUNT))
+            elif section == RETURNED_BLOCK:
+                put_returned(queue, priority, number, validated_block(block, packed.RUN_COLUMN_COUNT))
             elif section == DELAYED_BLOCK:
                 taken = saved.get((DELAYED_TAKEN, 0), {}).get(number)
                 remainder = BlockRemainder(
@@ -129,6 +136,11 @@ def validated_block(block: bytes, fields: int) -> bytes:
 
 def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
     queue.lane(priority).put_packed(number, block)
+    add_to_ready_counts(queue, block)
+
+
+def put_returned(queue: Queue, priority: int, number: int, block: bytes) -> None:
+    queue.lane(priority).ensure_returned().restore(number, block)
     add_to_ready_counts(queue, block)
 
 

@@ -22,6 +22,7 @@ Keys, all big-endian:
     Q uid 15 position u64                    a block of the history
     Q uid 16 name                            the stored offset of a stream's reader
     Q uid 17 name                            the last publishing id of a stream's publisher
+    Q uid 18 priority u8 number u64          a block of returned runs; the numbers have no order
     Q uid 20 part u8 number u64              its order by key: the head, times of keys, parked runs, their slots,
                                              and since version 20 their index: spans of keys, segments
     Q uid 25 0 number u64                    a page of unique ids
@@ -31,8 +32,8 @@ Keys, all big-endian:
     Q uid 33 chunk u64                       when the deduplication ids of that chunk have come
     Z origin u16                             the next reply to this node must report rejected messages
 
-Version 18 has sections 10 to 13 in place of 1, 5 and 6 (legacy/unpacked.py). A queue converts at its first
-checkpoint in that version.
+Version 18 has sections 10 to 13 in place of 1, 5 and 6 (legacy/unpacked.py). Version 22 has section 18 in place of 2
+(legacy/returned.py). A queue converts at its first checkpoint in such a version.
 
 If a long queue changes at both ends, only its header and the chunks at the ends are rewritten. Counters, reference
 counts, timers and sessions are not stored: they are derived from the rows.
@@ -64,6 +65,7 @@ VERSION_KEY = b"0"  # it comes before all other keys
 HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE_WINDOW, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
+RETURNED_BLOCK = 18
 KEY_ORDER = 20
 UNIQUE_IDS = 25
 ENDED, SEALED = 30, 31

@@ -24,7 +24,7 @@ def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     if queue.consumers.by_key:
         rows += [(key, consumers.encode_held(chunk)) for key, chunk in consumers.held_chunks(queue)]
     if not queue.has_no_message_state:
-        rows += [(key, layout.encode_runs(runs)) for key, runs in returned.chunks(queue)]
+        rows += [(key, layout.encode_runs(runs)) for key, runs in returned.chunks(queue, packed or {})]
         rows += queue.kind.all_rows(queue.uid).items()
     if packed is None and queue.unique_ids is not None and queue.unique_ids.count:
         rows += blocks.all_rows(queue, {(layout.UNIQUE_IDS, 0): {0: queue.unique_ids.all_records()}})
@@ -32,7 +32,7 @@ def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
 
 
 def cheap_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
-    """Without those that take long to encode: held runs, returned runs and the names of a stream."""
+    """Without those that take long to encode: held runs, returned runs outside blocks, and the names of a stream."""
     rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
     if queue.has_ended or queue.is_sealed:
         rows.append((_ended_or_sealed_key(queue), b""))
@@ -56,6 +56,8 @@ def prepare_full_checkpoint(queue: Queue, version: int) -> None:
     queue.saved_blocks = (
         blocks.pack(queue, version) if queue.uses_blocks and _has_blocks(queue) else EMPTY_DICT
     )
+    if queue.base.returned.run_count or queue.base.returned_saved_count or queue.by_priority:
+        returned.mark_saved(queue, version)
     _mark_saved(queue)
 
 
@@ -67,8 +69,8 @@ def add_changes(queue: Queue, rows: Rows, version: int) -> None:
     rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
     if queue.has_ended or queue.is_sealed:
         rows[_ended_or_sealed_key(queue)] = b""
-    if queue.base.returned or queue.base.returned_saved_count or queue.by_priority:
-        returned.add_changes(queue, rows)
+    if queue.base.returned.run_count or queue.base.returned_saved_count or queue.by_priority:
+        returned.add_changes(queue, rows, version)
     if not queue.uses_blocks:
         unpacked.add_changes(queue, rows)
     elif queue.saved_blocks or _has_blocks(queue):
@@ -105,6 +107,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
     match section:
         case (
             layout.READY_BLOCK
+            | layout.RETURNED_BLOCK
             | layout.DELAYED_BLOCK
             | layout.DELAYED_TAKEN
             | layout.DEAD_LETTER_BLOCK
@@ -163,9 +166,8 @@ def _mark_saved(queue: Queue) -> None:
 
 
 def _mark_changes_saved(queue: Queue) -> None:
-    for lane in queue.in_order:
-        lane.returned_saved_count = lane.returned_unchanged_count = len(lane.returned)
-        if not queue.uses_blocks:
+    if not queue.uses_blocks:
+        for lane in queue.in_order:
             unpacked.mark_saved(lane)
     if queue.dedup_window is not NO_DEDUP_WINDOW:
         queue.dedup_window.mark_saved()

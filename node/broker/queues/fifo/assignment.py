@@ -54,7 +54,11 @@ def assign(
         assert run is not None
         left = run_count = run[COUNT]
         rank, expires_at, size = run[TRAITS]
-        if (rank or expires_at or (size and is_cut_by_size)) and joins_adjacent and not lane.returned:
+        if (
+            (rank or expires_at or (size and is_cut_by_size))
+            and joins_adjacent
+            and not lane.returned.run_count
+        ):
             left = _adjacent_count(lane, rotation, now, is_read_ahead=is_read_ahead)
         spans_runs, share = left > run_count, -(-left // len(rotation))
         while left and rotation:

@@ -97,10 +97,7 @@ def _take_parked(parked: ParkedRuns, selected: SelectedRanges) -> list[Run]:
 def _take_from_lane(lane: Lane, selected: SelectedRanges) -> list[Run]:
     """Take the selected messages out of a lane. Returns their runs in the order of the lane."""
     from_returned = _Extractor(selected, 0)
-    returned = from_returned.extract(lane.returned)
-    if from_returned.changed >= 0:
-        lane.returned[:] = sorted(returned, reverse=True)
-        lane.returned_unchanged_count = min(lane.returned_unchanged_count, from_returned.changed)
+    lane.returned.rewrite(from_returned.extract, from_returned.may_match)
     from_new, end = _Extractor(selected, lane.head), lane.end
     _extract_in_place(lane.ready, from_new)
     if lane.packed:
@@ -115,7 +112,7 @@ def _take_from_lane(lane: Lane, selected: SelectedRanges) -> list[Run]:
         lane.repack(blocks)
     if from_new.changed >= 0:
         lane.record_removal(from_new.changed, from_new.last_changed_position, end - lane.end)
-    return sorted(from_returned.taken) + from_new.taken
+    return from_returned.taken + from_new.taken
 
 
 def _extract_in_place(runs: MutableSequence[Run], extractor: "_Extractor") -> None:

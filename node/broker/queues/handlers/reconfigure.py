@@ -19,13 +19,10 @@ from node.broker.queues.ordering.keys import by_key, read_all_hashes
 from node.broker.queues.ordering.kind import apply_ordering_change
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.consumer import Consumer
-from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.rewrite import BackfillFloors, BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
-    FAILURES,
     FIRST,
     LOG_INDEX,
     PLAIN_TRAITS,
@@ -106,21 +103,7 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
         queue.backfill_pending = (queue.backfill_pending[0], meta.index)
     queue.drop_dead_letters()
     if settings.delivery_limit >= 0:
-        for lane in queue.in_order:
-            _enforce_delivery_limit(queue, lane, meta.ts)
-
-
-def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
-    """Dead-letter the messages that exceed the new limit. Only returned ones can have failed."""
-    limit = queue.settings.delivery_limit
-    exhausted = [run for run in reversed(lane.returned) if run[FAILURES] > limit]
-    if not exhausted:
-        return
-    lane.returned[:] = [run for run in lane.returned if run[FAILURES] <= limit]
-    lane.returned_unchanged_count = 0
-    queue.ready_count -= sum([run[COUNT] for run in exhausted])
-    queue.ready_bytes -= size_of(exhausted)
-    queue.dead_letter(exhausted, DeathReason.DELIVERY_LIMIT, now)
+        queue.enforce_delivery_limit(meta.ts)
 
 
 def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:

@@ -8,6 +8,7 @@ have the same job twice.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import chain, islice
 from typing import Final
 
 from cluster.replication.steps import finish
@@ -15,8 +16,10 @@ from node.broker.queue_arguments import BY_HEADER
 from node.broker.queues.commands.hollow import kept_parts
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import read_keys
+from node.broker.queues.state import packed
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dedup import digests_of
+from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -115,5 +118,8 @@ def backfill_ids(ids: UniqueIds, run: Run, digests: Sequence[bytes]) -> None:
 
 def free_delivered_ids(queue: Queue) -> None:
     """Call this when a queue has begun to free its ids at delivery."""
-    returned = [run for lane in queue.in_order for run in lane.returned if run[RETURNS]]
-    queue.suspend_ids([*queue.outstanding_runs(), *returned], is_suspended=True)
+    returned = (run for lane in queue.in_order for run in lane.returned if run[RETURNS])
+    runs, blocks = chain(queue.outstanding_runs(), returned), []
+    while some := list(islice(runs, BLOCK_RUNS)):
+        blocks.append(packed.pack(some))
+    queue.suspend_ids((), blocks, is_suspended=True)

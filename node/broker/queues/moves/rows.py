@@ -24,21 +24,28 @@ _SECTION_OFFSET: Final = QUEUE_KEY.size - 1
 _BLOCK_SECTIONS: Final = (
     *[
         bytes([each])
-        for each in (layout.READY_BLOCK, layout.DELAYED_BLOCK, layout.DEAD_LETTER_BLOCK, layout.HISTORY_BLOCK)
+        for each in (
+            layout.READY_BLOCK,
+            layout.RETURNED_BLOCK,
+            layout.DELAYED_BLOCK,
+            layout.DEAD_LETTER_BLOCK,
+            layout.HISTORY_BLOCK,
+        )
     ],
     bytes(PARKED_RUNS_PART),
 )
 
 Snapshot = dict[bytes, bytes | list[Any]]
-"""Rows by key. Held and returned runs are lists, which are quick to copy and to compare; see `encode_unpacked`."""
+"""Rows by key. Runs that are in no block are lists, which are quick to copy and to compare; see `encode_unpacked`."""
 
 
 def export_rows(queue: Queue, version: int) -> Snapshot:
     """All but the names of a stream. It packs the queue and shares its blocks, so no entry may be half applied."""
-    rows: Snapshot = dict(queue_rows.cheap_rows(queue, blocks.pack(queue, version)))
+    in_blocks = blocks.pack(queue, version)
+    rows: Snapshot = dict(queue_rows.cheap_rows(queue, in_blocks))
     rows.pop(QUEUE_KEY.pack(b"Q", queue.uid, layout.SEALED), None)
     rows.update({key: chunk[:] for key, chunk in consumers.held_chunks(queue)})
-    rows.update(returned.chunks(queue))
+    rows.update(returned.chunks(queue, in_blocks))
     return rows
 
 

@@ -55,7 +55,7 @@ def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
         elif source is Source.HEAD or can_all_go:
             runs = _take_head(queue, schedule, count, now, expired)
         else:
-            budget -= min(len(lane.returned), key_order.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
+            budget -= min(lane.returned.run_count, key_order.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
             runs = _take_at(queue, schedule, place, now, expired)
         budget -= DELIVERY_BUDGET_COST * (len(runs) + len(expired))
         if expired:
@@ -101,7 +101,11 @@ def _take_at(
         if source is Source.PARKED:
             run = order.parked.take_at(at)
         else:
-            run = lane.take_undelivered(1) if source is Source.NEW else lane.take_returned(at)
+            run = (
+                lane.take_undelivered(1)
+                if source is Source.NEW
+                else lane.returned.take_at(lane.returned.position_of(at), 1)
+            )
         queue.ready_count -= 1
         queue.ready_bytes -= run[TRAITS][SIZE]
     if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
@@ -117,9 +121,9 @@ def _take_head(queue: Queue, schedule: OrderingState, count: int, now: int, expi
         feeding.feed(queue, schedule.replay, count)
         count = max(queue.ready_count - others, 1)
     runs: list[Run] = []
-    while count and (queue.by_priority or queue.base.returned):
+    while count and (queue.by_priority or queue.base.returned.run_count):
         # With order, what has come back goes first, whatever priorities the queue has had.
-        returned = [lane for lane in queue.in_order if lane.returned and schedule.order.is_ordered]
+        returned = [lane for lane in queue.in_order if lane.returned.run_count and schedule.order.is_ordered]
         runs.append(queue.take_from(returned[0] if returned else queue.top(), count))
         count -= runs[-1][COUNT]
     runs += queue.take_adjacent(queue.base, count)

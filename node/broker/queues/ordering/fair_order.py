@@ -4,32 +4,33 @@ All ready messages are parked or returned, so each key's are at hand. Turns go r
 a few cursors are stored, and a replica that builds the indexes anew decides as the others do.
 """
 
+import struct
 from collections.abc import Collection, Container, Iterable
 from functools import partial
-from heapq import heapify, heappop, heappush
-from itertools import chain, filterfalse
+from heapq import heapify, heappop
+from itertools import chain, filterfalse, islice
 from sys import getsizeof
 from typing import Final
 
+from cluster.replication.steps import Steps, finish
 from node.broker.queues.ordering import key_order
 from node.broker.queues.ordering.key_order import KeyOrder, MessagePlace, Source
 from node.broker.queues.ordering.limits import Limits
-from node.broker.queues.state.lane import Lane
+from node.broker.queues.ordering.returned_index import ReturnedIndex
+from node.broker.queues.state.lane import BLOCK_RUNS, Lane
 from node.broker.queues.state.parked_loops import loops
 from node.broker.queues.state.parked_reference import BUSY_SHIFT, ROUND, Ranks
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
-    PRIORITY,
-    PRIORITY_MASK,
-    TRAITS,
     Run,
     count_of,
     has_expired,
     key_of,
     size_of,
 )
-from node.sizes import NUMBER_BYTES, PAIR_BYTES
+from node.broker.queues.state.sorted_records import KEY_BYTES, SortedRecords
+from node.sizes import NUMBER_BYTES
 
 PARKED_KEYS_MAX: Final = 65_536
 """So many keys of a fair queue take turns. The first message of a further one waits, with all behind it."""
@@ -39,36 +40,35 @@ STALE_ITEMS_ALLOWED = 256
 """So many outdated items may stay in an index, and as many more as it has valid ones."""
 EXPIRED_PER_TAKE_MAX: Final = 256
 """After so many expired messages at once, the keys that have met one lose their turn."""
+RANKED_KEYS_MAX = 1024
+"""While more keys have a rank, those with nothing but returned messages get theirs only when they are next."""
+_REFILL: Final = struct.Struct(">QI")
+"""When a throttled key has a token, and the key."""
 
 
 class FairOrder(KeyOrder):
-    """Invariant: a key with ready messages is throttled, or at its limit of unacked ones, or has a rank.
+    """Invariant: a key with ready messages is at its limit of unacked ones, in `_refills`, in `_unranked`, or ranked.
+
+    The keys with parked or unacked messages have bounds, but those with returned messages have none. So all that is
+    known of these is packed. They have none in work, so their order in `_unranked` is that of their turns.
 
     Messages also expire or are dropped, and nobody reports that. So each item of an index is checked when it is next.
     """
 
-    __slots__ = (
-        "_limits",
-        "_ranks",
-        "_returned_by_key",
-        "_returned_count",
-        "_throttled_keys",
-        "_token_refill_heap",
-    )
+    __slots__ = ("_limits", "_ranks", "_refills", "_returned", "_unranked")
     parks_ahead = True
 
     def __init__(self, limits: Limits, *, is_ordered: bool) -> None:
         super().__init__(is_ordered=is_ordered)
-        self._limits = limits
+        self._limits, self._returned = limits, ReturnedIndex()
+        self._refills, self._unranked = SortedRecords(_REFILL.size), SortedRecords(KEY_BYTES)
         self._clear_indexes({})
 
     def _clear_indexes(self, cursors: dict[int, int]) -> None:
         self._ranks = Ranks({}, [], cursors)
-        self._throttled_keys: set[int] = set()
-        # A heap: when each of those has a token, and the key.
-        self._token_refill_heap: list[tuple[int, int]] = []
-        self._returned_by_key: dict[int, list[Run]] = {}  # a heap for each key
-        self._returned_count = 0
+        for index in (self._returned, self._refills, self._unranked):
+            if index.count:
+                index.clear()
 
     @property
     def held_keys(self) -> Container[int]:
@@ -80,22 +80,19 @@ class FairOrder(KeyOrder):
 
     # --- what happens to messages ---
 
-    def index(self, queue: Queue) -> None:
-        self.is_counting = True
-        loops.count_keys(self.busy, queue.outstanding_runs(with_retries=self.is_ordered), 1)
-        self._index_ready(queue)
-
-    def _index_ready(self, queue: Queue) -> None:
+    def _index_ready(self, queue: Queue) -> Steps[None]:
         self._schedule_keys(self.parked.by_key.keys)
-        for lane in queue.in_order:
-            self.returned(lane.returned[::-1])
+        returned = chain(*[lane.returned for lane in queue.in_order])
+        while runs := list(islice(returned, BLOCK_RUNS)):
+            self.returned(runs)
+            yield
 
     def begin_serving(
         self, queue: Queue, park_max: int, unpark_max: int, *, is_replaying: bool
     ) -> int | None:
         """While the consumers keep up, nothing is parked, and what was goes back into its lane."""
         limits, left, is_parked = self._limits, queue.ready_count, self.parked.count > 0
-        stays_parked = is_parked and (queue.by_priority or queue.base.returned or left > unpark_max)
+        stays_parked = is_parked and (queue.by_priority or queue.base.returned.run_count or left > unpark_max)
         must_choose = self.rekeying or is_replaying or stays_parked or limits.has_key_limit
         if not must_choose and limits.allowance(queue.unacked_count) >= left:
             for consumer in chain(*queue.consumers.with_credit.values()):
@@ -130,9 +127,12 @@ class FairOrder(KeyOrder):
 
     def delivered(self, runs: list[Run], now: int) -> None:
         """With limits for keys, each run is one message."""
-        keys = list(map(key_of, runs)) if self.is_ordered else loops.count_keys(self.busy, runs, 1)
         if self.is_ordered:
             super().delivered(runs, now)
+            keys = list(map(key_of, runs))
+        else:
+            assert isinstance(self.busy, dict)
+            keys = loops.count_keys(self.busy, runs, 1)
         for key in keys if self._limits.key_rate else ():
             self._limits.charge_key(key)
         self._schedule_keys(keys)
@@ -146,60 +146,59 @@ class FairOrder(KeyOrder):
         if self.is_ordered or not self.is_counting:
             super().unlock(runs)
         else:
+            assert isinstance(self.busy, dict)
             keys = loops.count_keys(self.busy, runs, -1)
-            self._schedule_keys(set(keys) - self._throttled_keys if self._throttled_keys else keys)
+            if self._refills.count:  # a throttled key is there already
+                states, now_ns = self._limits.buckets.states, self._limits.now_ns
+                keys = [key for key in keys if states.get(key, 0) <= now_ns]
+            self._schedule_keys(keys)
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
             if self.is_ordered:
                 super().returned(runs)
-            for key, run in zip(keys := list(map(key_of, runs)), runs, strict=True):
-                heappush(self._returned_by_key.setdefault(key, []), run)
-            self._returned_count += len(runs)
-            self._schedule_keys(set(keys).difference(self._ranks.by_key) - self._throttled_keys)
+            self._returned.add(runs)
+            self._schedule_keys(set(map(key_of, runs)).difference(self._ranks.by_key))
 
     def _list(self, key: int) -> None:
         self._schedule_keys((key,))
 
-    def _schedule_keys(self, keys: Collection[int]) -> None:
+    def _schedule_keys(self, keys: Collection[int], *, is_next: bool = False) -> None:
         """Restore the invariant for some keys."""
-        limits, states, waiting = self._limits, self._limits.buckets.states, self.parked.by_key.keys
-        if self._returned_by_key or states:
-            ready = {key for key in keys if key in waiting or key in self._returned_by_key}
-            waiting = {key for key in ready if states.get(key, 0) <= limits.now_ns}
-            for key in ready - waiting - self._throttled_keys:
-                self._throttled_keys.add(key)
-                heappush(self._token_refill_heap, (states[key], key))
-        loops.rank_keys(self._ranks, keys, waiting, self.busy, limits.key_unacked_max)
+        limits, states, returned = self._limits, self._limits.buckets.states, self._returned
+        waiting = parked = self.parked.by_key.keys
+        if returned.count or states:
+            waiting = ranked = set[int]()
+            has_room = is_next or len(self._ranks.by_key) + len(keys) <= RANKED_KEYS_MAX
+            for key in {key for key in keys if key in parked or (returned.count and returned.may_have(key))}:
+                if (refill_ns := states.get(key, 0)) > limits.now_ns:
+                    self._refills.put(_REFILL.pack(refill_ns, key))
+                elif has_room or key in parked or key in self.busy:
+                    ranked.add(key)
+                else:
+                    self._unranked.put(key.to_bytes(KEY_BYTES))
+        busy = self.busy if isinstance(self.busy, dict) else {key: self.busy.get(key, 0) for key in keys}
+        loops.rank_keys(self._ranks, keys, waiting, busy, limits.key_unacked_max)
 
     def refresh(self, queue: Queue) -> None:
         """Rank the keys that have a token again, and bound the indexes."""
         super().refresh(queue)
-        if not (queue.ready_count or self.busy):  # an emptied dict keeps its room
-            self.busy.clear()
+        if not (queue.ready_count or self.busy):
             self._clear_indexes(self._ranks.cursors)
             return
-        (ranks, heap, cursors), refilled = self._ranks, []
-        while self._token_refill_heap and self._token_refill_heap[0][0] <= self._limits.now_ns:
-            refilled.append(heappop(self._token_refill_heap)[1])
-            if (
-                len(refilled) > STALE_ITEMS_ALLOWED + len(self._token_refill_heap) // 8
-            ):  # then a look at each is faster
-                refilled += [key for at_ns, key in self._token_refill_heap if at_ns <= self._limits.now_ns]
-                self._token_refill_heap = [
-                    each for each in self._token_refill_heap if each[0] > self._limits.now_ns
-                ]
-                heapify(self._token_refill_heap)
-        if refilled:
-            self._throttled_keys.difference_update(refilled)
-            self._schedule_keys(refilled)
+        (ranks, heap, cursors), refills = self._ranks, self._refills
+        while refills.count and (due := refills.take_below(_REFILL.pack(self._limits.now_ns + 1, 0))):
+            self._schedule_keys([key for _, key in _REFILL.iter_unpack(due)])
+        if not ranks:  # an emptied dict keeps its room
+            ranks.clear()
         if len(heap) > 2 * len(ranks) + STALE_ITEMS_ALLOWED:
             heap[:] = ranks.values()
             heapify(heap)
-        valid = len(self.parked.by_key) + 2 * sum([len(lane.returned) for lane in queue.in_order])
-        if len(ranks) + len(self._throttled_keys) + self._returned_count > 2 * valid + STALE_ITEMS_ALLOWED:
+        valid = len(self.parked.by_key) + 2 * sum([lane.returned.run_count for lane in queue.in_order])
+        indexed = len(ranks) + refills.count + self._unranked.count + self._returned.count
+        if indexed > 2 * valid + STALE_ITEMS_ALLOWED:
             self._clear_indexes(cursors)
-            self._index_ready(queue)
+            finish(self._index_ready(queue))
 
     # --- whose turn it is ---
 
@@ -213,7 +212,9 @@ class FairOrder(KeyOrder):
     def has_deliverable_key(self, queue: Queue) -> bool:
         """Whether a message may go. Its key then has the first rank in the heap."""
         ranks, heap, _ = self._ranks
-        while heap:
+        while heap or self._unranked.count:
+            if self._unranked.count and self._rank_if_next():
+                continue
             if ranks.get(key := heap[0] % ROUND) == heap[0]:
                 if self._has_ready_messages(queue, key):
                     return True
@@ -221,15 +222,24 @@ class FairOrder(KeyOrder):
             heappop(heap)
         return False
 
+    def _rank_if_next(self) -> bool:
+        """Schedule the first of the unranked keys, unless the heap has a lower rank. Returns whether it has done so."""
+        _, heap, cursors = self._ranks
+        lowest = cursors.get(0, 0) + 1
+        record = self._unranked.ceiling((lowest % ROUND).to_bytes(KEY_BYTES)) or self._unranked.ceiling(b"")
+        key = int.from_bytes(record)
+        if heap and heap[0] < lowest + (key - lowest) % ROUND:
+            return False
+        self._unranked.discard(record)
+        self._schedule_keys((key,), is_next=True)
+        return True
+
     def take_round_robin(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
         runs: list[Run] = []
         while (
             len(runs) < count_max and len(expired) < EXPIRED_PER_TAKE_MAX and self.has_deliverable_key(queue)
         ):
-            index = self.parked.by_key
-            is_exact = index.is_pruned and not self._returned_by_key
-            is_waiting = index.keys.__contains__ if is_exact else partial(self._has_ready_messages, queue)
-            turns = loops.pop_equals(self._ranks, count_max - len(runs), is_waiting)
+            turns = self._pop_turns(queue, count_max - len(runs))
             if (last := next(reversed(turns.values()))) >> BUSY_SHIFT < CURSORS_MAX:
                 self._ranks.cursors[last >> BUSY_SHIFT] = last
             runs += self._take_one_per_key(queue, list(turns), now, expired)
@@ -237,14 +247,31 @@ class FairOrder(KeyOrder):
         queue.ready_bytes -= size_of(runs + expired)
         return runs
 
+    def _pop_turns(self, queue: Queue, count_max: int) -> dict[int, int]:
+        """Like `pop_equals`, with the unranked keys. `has_deliverable_key` has just been true."""
+        (ranks, heap, _), index = self._ranks, self.parked.by_key
+        in_work, turns = heap[0] >> BUSY_SHIFT, {}
+        while self._unranked.count:
+            key = heappop(heap) % ROUND
+            turns[key] = ranks.pop(key)
+            if (
+                len(turns) == count_max
+                or not self.has_deliverable_key(queue)
+                or heap[0] >> BUSY_SHIFT > in_work
+            ):
+                return turns
+        is_exact = index.is_pruned and not self._returned.count
+        is_waiting = index.keys.__contains__ if is_exact else partial(self._has_ready_messages, queue)
+        return turns | loops.pop_equals(self._ranks, count_max - len(turns), is_waiting)
+
     def _take_one_per_key(self, queue: Queue, keys: list[int], now: int, expired: list[Run]) -> list[Run]:
         """One message for each key."""
         taken: list[Run] = []
         while keys and len(expired) < EXPIRED_PER_TAKE_MAX:
             returned = {
-                key: place[0].take_returned(place[1])
-                for key in filter(self._returned_by_key.__contains__, keys)
-                if (place := self._first_returned(queue, key))
+                key: run
+                for key in keys
+                if self._returned.count and (run := self._returned.take_oldest(queue, key))
             }
             runs = [
                 *returned.values(),
@@ -260,25 +287,16 @@ class FairOrder(KeyOrder):
         return taken
 
     def next_refill_ns(self, queue: Queue) -> int:
-        while self._token_refill_heap and not self._has_ready_messages(queue, self._token_refill_heap[0][1]):
-            self._throttled_keys.remove(heappop(self._token_refill_heap)[1])
-        return self._token_refill_heap[0][0] if self._token_refill_heap else 0
+        while record := self._refills.ceiling(b""):
+            refill_ns: int
+            refill_ns, key = _REFILL.unpack(record)
+            if self._has_ready_messages(queue, key):
+                return refill_ns
+            self._refills.discard(record)
+        return 0
 
     def _has_ready_messages(self, queue: Queue, key: int) -> bool:
-        return self.parked.by_key.first_of(key) >= 0 or self._first_returned(queue, key) is not None
-
-    def _first_returned(self, queue: Queue, key: int) -> tuple[Lane, int] | None:
-        """The oldest returned run of a key: its lane, and its index there."""
-        while key in self._returned_by_key:
-            runs = self._returned_by_key[key]
-            lane = queue.lane(runs[0][TRAITS][PRIORITY] & PRIORITY_MASK)
-            if (at := lane.find_returned(runs[0])) >= 0:
-                return lane, at
-            heappop(runs)
-            self._returned_count -= 1
-            if not runs:
-                del self._returned_by_key[key]
-        return None
+        return self.parked.by_key.first_of(key) >= 0 or self._returned.find_oldest(queue, key) is not None
 
     # --- rows and memory ---
 
@@ -291,11 +309,6 @@ class FairOrder(KeyOrder):
 
     @property
     def memory_bytes(self) -> int:
-        numbers = sum(map(len, self._ranks)) + self._returned_count
-        pairs = len(self._token_refill_heap) + len(self._returned_by_key)
-        return (
-            super().memory_bytes
-            + sum(map(getsizeof, self._ranks))
-            + NUMBER_BYTES * numbers
-            + PAIR_BYTES * pairs
-        )
+        ranks_bytes = sum(map(getsizeof, self._ranks)) + NUMBER_BYTES * sum(map(len, self._ranks))
+        packed_bytes = sum([each.memory_bytes for each in (self._returned, self._refills, self._unranked)])
+        return super().memory_bytes + ranks_bytes + packed_bytes

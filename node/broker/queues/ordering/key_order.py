@@ -3,13 +3,16 @@
 from collections.abc import Container, Iterable
 from enum import Enum, IntEnum, auto
 from heapq import heappop, heappush, heapreplace
-from itertools import islice
+from itertools import chain, islice
 from typing import ClassVar, Final
 
+from cluster.replication.steps import Steps
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
+from node.broker.queues.state.parked_loops import loops
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, KEY_SHIFT, LOG_INDEX, PRIORITY, RETURNS, TRAITS, Run, key_of
+from node.broker.queues.state.sorted_records import ByKey, items_bytes, packed_if_large, sorted_items
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
 BUSY_KEYS_MAX: Final = 65_536
@@ -48,6 +51,7 @@ class KeyOrder:
 
     Attributes:
         busy: the number of such messages, by key. With order, it exceeds 1 only for those delivered before.
+            Without order, it is always a dict.
         since: when the present message of a key was first delivered. It stays while that message is ready again.
         is_counting: the queue has keys, and knows those of all messages that are out. If not, it counts none.
         parks_ahead: it parks messages even while no consumer has credit; see `lane_to_park`.
@@ -61,8 +65,8 @@ class KeyOrder:
 
     def __init__(self, *, is_ordered: bool) -> None:
         self.parked = ParkedRuns()
-        self.busy: dict[int, int] = {}
-        self.since: dict[int, int] = {}
+        self.busy: ByKey = {}
+        self.since: ByKey = {}
         self.is_ordered, self.is_counting, self.rekeying = is_ordered, False, KeyBackfill.DONE
         self._free_key_heap: list[tuple[int, int]] = []  # a heap of (position, key)
         self._keys_in_heap: set[int] = set()  # its keys
@@ -72,11 +76,17 @@ class KeyOrder:
     def is_rekeying(self) -> bool:
         return self.rekeying is not KeyBackfill.DONE
 
-    def index(self, queue: Queue) -> None:
+    def index(self, queue: Queue) -> Steps[None]:
         """Begin to count, and build what is not stored."""
-        self.is_counting = True
-        for run in queue.outstanding_runs(with_retries=self.is_ordered):
-            self.lock(run)
+        self.is_counting, busy = True, dict[int, int]()
+        loops.count_keys(busy, queue.outstanding_runs(with_retries=self.is_ordered), 1)
+        self.busy = busy
+        yield from self._index_ready(queue)
+        if self.is_ordered:
+            self._pack_keys(queue)
+
+    def _index_ready(self, queue: Queue) -> Steps[None]:
+        yield
         for key in self.parked.by_key:
             if key not in self.busy:
                 self._list(key)
@@ -91,7 +101,7 @@ class KeyOrder:
 
     def begin_replay(self, now: int) -> None:
         """Make `since` tell the deliveries of a replay from earlier ones, even of the same millisecond."""
-        self.since.update({key: now - 1 for key, ts in self.since.items() if ts >= now})
+        self.since.update({key: now - 1 for key, ts in sorted_items(self.since) if ts >= now})
 
     def lock(self, run: Run) -> None:
         if self.is_counting:
@@ -122,9 +132,28 @@ class KeyOrder:
                 self.since.pop(key, None)
         self._released_keys, lanes = {}, queue.in_order
         excess = len(self.since) - 2 * len(self.busy)
-        if excess > 0 and excess > 2 * sum([len(lane.returned) for lane in lanes]):
-            returned = {key_of(run) for lane in lanes for run in lane.returned}
-            self.since = {key: ts for key, ts in self.since.items() if key in self.busy or key in returned}
+        if excess > 0 and excess > 2 * sum([lane.returned.run_count for lane in lanes]):
+            before, self.since = self.since, {}
+            for key in chain(self.busy, *[map(key_of, lane.returned) for lane in lanes]):
+                if key in before:
+                    self.since[key] = before[key]
+                    self.since = packed_if_large(self.since, spared=queue.unacked_count)
+        if not self.busy:  # an emptied dict keeps its room
+            self.busy, self.since = {}, self.since or {}
+        if self.since:
+            self._pack_keys(queue)
+
+    def _pack_keys(self, queue: Queue) -> None:
+        """With order, a key is also known while its message waits. Those that consumers hold are charged for."""
+        self.busy = packed_if_large(self.busy, spared=queue.unacked_count)
+        self.since = packed_if_large(self.since, spared=queue.unacked_count)
+
+    def busy_since(self) -> dict[int, int]:
+        """The part of `since` whose keys are busy."""
+        if isinstance(self.busy, dict):
+            return {key: ts for key in self.busy if (ts := self.since.get(key)) is not None}
+        busy = set(self.busy)
+        return {key: ts for key, ts in sorted_items(self.since) if key in busy}
 
     @property
     def held_keys(self) -> Container[int]:
@@ -135,10 +164,12 @@ class KeyOrder:
         """That of the oldest ready message whose key is not busy."""
         busy = self.busy
         for lane in queue.in_order:
-            for skipped, run in enumerate(islice(reversed(lane.returned), LOOK_AHEAD_RUNS)):
+            for skipped, run in (
+                enumerate(islice(lane.returned, LOOK_AHEAD_RUNS)) if lane.returned.run_count else ()
+            ):
                 if run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
-                    return Source.RETURNED, lane, len(lane.returned) - 1 - skipped
-            if len(lane.returned) > LOOK_AHEAD_RUNS:
+                    return Source.RETURNED, lane, skipped
+            if lane.returned.run_count > LOOK_AHEAD_RUNS:
                 return None
         if self._free_key_heap and (position := self._next_free_parked_position()) >= 0:
             return Source.PARKED, queue.base, position
@@ -184,8 +215,9 @@ class KeyOrder:
     @property
     def memory_bytes(self) -> int:
         """Without `parked`."""
-        numbers = 2 * (len(self.busy) + len(self.since)) + len(self._keys_in_heap) + len(self._released_keys)
-        return shallow_bytes(self) + NUMBER_BYTES * numbers + PAIR_BYTES * len(self._free_key_heap)
+        numbers = len(self._keys_in_heap) + len(self._released_keys)
+        tables_bytes = shallow_bytes(self) + items_bytes(self.busy) + items_bytes(self.since)
+        return tables_bytes + NUMBER_BYTES * numbers + PAIR_BYTES * len(self._free_key_heap)
 
     # --- turns, which only `FairOrder` has ---
 

@@ -1,9 +1,9 @@
 """The kind of a queue with keys or delivery limits: a FIFO queue that holds some messages back."""
 
-from itertools import chain
+from itertools import chain, islice
 
 from cluster.replication.state_machine import ApplyContext
-from cluster.replication.steps import Steps
+from cluster.replication.steps import Steps, finish
 from node.broker.effects import PendingSupply, QueueFlow
 from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
@@ -130,14 +130,15 @@ class KeyedKind(FifoKind):
 
     def count_keys(self, queue: Queue, now: int) -> None:
         """Once the messages that are out have their keys, they make them busy."""
-        self._index_keys(queue)
+        finish(self._index_keys(queue))
         if self.order.is_ordered:
-            self.order.since = dict.fromkeys(self.order.busy, now) | self.order.since
+            for key in self.order.busy:
+                self.order.since.setdefault(key, now)
 
-    def _index_keys(self, queue: Queue) -> None:
+    def _index_keys(self, queue: Queue) -> Steps[None]:
         self.order.is_counting = False
         if queue.settings.key_by and self.order.rekeying in (KeyBackfill.DONE, KeyBackfill.AHEAD):
-            self.order.index(queue)
+            yield from self.order.index(queue)
 
     def inherit_key_state(self, before: KeyOrder) -> None:
         order = self.order
@@ -159,7 +160,7 @@ class KeyedKind(FifoKind):
 
     def restore_blocks(self, queue: Queue) -> Steps[None]:
         yield from rows.restore(queue, self.order, self.limits)
-        self._index_keys(queue)
+        yield from self._index_keys(queue)
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         super().count_memory(uid, sizes)
@@ -176,7 +177,9 @@ def order_of(queue: Queue | None) -> KeyOrder | None:
 def _knows_next_keys(queue: Queue) -> bool:
     """Whether the backfill has passed the head of each lane, and all messages that were ever delivered."""
     heads = [run for lane in queue.in_order if (run := lane.peek_undelivered())]
-    runs = chain(heads, *[lane.returned for lane in queue.in_order], queue.outstanding_runs())
+    pending = (queue.backfill_pending[0], 0, 0)
+    returned = [islice(lane.returned.runs_from(pending), 1) for lane in queue.in_order]
+    runs = chain(heads, *returned, queue.outstanding_runs())
     return not any(awaits_backfill(queue, run) for run in runs)
 
 

@@ -6,7 +6,8 @@ from typing import Final
 from cluster.token_bucket import UNLIMITED, Rate
 from node.broker.queue_arguments import Settings, rate_interval_ns
 from node.broker.queues.state import columns
-from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
+from node.broker.queues.state.sorted_records import ByKey, items_bytes, packed_if_large
+from node.sizes import PAIR_BYTES, shallow_bytes
 
 NS_PER_MS: Final = 1_000_000
 BURST_NS: Final = 250 * NS_PER_MS
@@ -28,7 +29,7 @@ class KeyBuckets:
     __slots__ = ("_blocks", "_tail", "states")
 
     def __init__(self) -> None:
-        self.states: dict[int, int] = {}  # see `Rate`
+        self.states: ByKey = {}  # see `Rate`
         self._blocks: OrderedDict[int, bytes] = OrderedDict()
         self._tail: dict[int, int] = {}
 
@@ -36,7 +37,7 @@ class KeyBuckets:
         self.states[key] = self._tail[key] = state
         if len(self._tail) == BLOCK_RECORDS:
             self._blocks.update(self._packed_tail())
-            self._tail = {}
+            self._tail, self.states = {}, packed_if_large(self.states)
 
     @property
     def next_eviction_ns(self) -> int:
@@ -65,7 +66,7 @@ class KeyBuckets:
         """Take the next of the blocks that `pack` has returned."""
         self.states.update(records := _records_of(block))
         if len(records) == BLOCK_RECORDS:
-            self._blocks[number] = block
+            self._blocks[number], self.states = block, packed_if_large(self.states)
         else:
             self._tail = records
 
@@ -76,7 +77,7 @@ class KeyBuckets:
     @property
     def memory_bytes(self) -> int:
         blocks_bytes = sum(map(len, self._blocks.values())) + PAIR_BYTES * len(self._blocks)
-        return shallow_bytes(self) + 2 * NUMBER_BYTES * len(self.states) + blocks_bytes
+        return shallow_bytes(self) + items_bytes(self.states) + items_bytes(self._tail) + blocks_bytes
 
 
 def _records_of(block: bytes) -> dict[int, int]:

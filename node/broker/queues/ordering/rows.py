@@ -1,6 +1,8 @@
 """The rows of keys and limits. `blocks` saves them like its own. With order alone, an empty queue has none."""
 
 import struct
+from array import array
+from itertools import chain
 
 from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.blocks import add_to_ready_counts, validated_block
@@ -11,6 +13,7 @@ from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.parked_reference import Block
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.sorted_records import ByKey, packed_if_large, sorted_items
 
 HEAD_PART, BUSY_SINCE_PART, PARKED_RUNS_PART, PARKED_SLOTS_PART, KEY_SPANS_PART, KEY_SEGMENTS_PART = [
     (KEY_ORDER, part) for part in range(6)
@@ -37,13 +40,21 @@ def state_blocks(order: KeyOrder, limits: Limits) -> Blocks:
     }
 
 
-def _encode_table(table: dict[int, int]) -> dict[int, bytes]:
-    keys = sorted(table)
-    return {0: columns.encode([keys, [table[key] for key in keys]])} if keys else {}
+def _encode_table(table: ByKey) -> dict[int, bytes]:
+    numbers = array("Q", chain.from_iterable(sorted_items(table)))
+    return {0: columns.encode([numbers[::2], numbers[1::2]])} if numbers else {}
 
 
-def _decode_table(values: dict[int, bytes] | None) -> dict[int, int]:
-    return dict(zip(*columns.decode(validated_block(values[0], 2), 2), strict=True)) if values else {}
+def _decode_table(values: dict[int, bytes]) -> Steps[ByKey]:
+    table: ByKey = {}
+    for block in values.values():
+        count = columns.record_count(validated_block(block, 2))
+        for at in range(0, count, columns.CHUNK_RECORDS):
+            part = columns.select(block, [(at, min(at + columns.CHUNK_RECORDS, count))])
+            table.update(zip(*columns.decode(part, 2), strict=True))
+            table = packed_if_large(table)
+            yield
+    return table
 
 
 def key_index_blocks(order: KeyOrder) -> Blocks:
@@ -62,8 +73,8 @@ def restore(queue: Queue, order: KeyOrder, limits: Limits) -> Steps[None]:
     for value in saved.get(HEAD_PART, {}).values():
         order.parked.end, rekeying = HEAD_VALUE.unpack(value)
         order.rekeying = KeyBackfill(rekeying)
-    order.since = _decode_table(saved.get(BUSY_SINCE_PART))
-    order.restore_cursors(_decode_table(saved.get(CURSORS_PART)))
+    order.since = yield from _decode_table(saved.get(BUSY_SINCE_PART, {}))
+    order.restore_cursors(dict((yield from _decode_table(saved.get(CURSORS_PART, {})))))
     for value in saved.get(RATE_CLOCK_PART, {}).values():
         limits.now_ns, limits.served_ts, limits.state = CLOCK_VALUE.unpack(value)
     for number, block in sorted(saved.get(BUCKETS_PART, {}).items()):

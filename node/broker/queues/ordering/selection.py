@@ -78,15 +78,15 @@ def _place_in_replay(
     # Acks need not be in the order of publishing.
     if order.since.get(own_key, 0) >= replay.started_ts:
         for lane in queue.in_order:
-            for skipped, key in enumerate(map(key_of, reversed(lane.returned))):
+            for skipped, key in enumerate(map(key_of, lane.returned)):
                 if key == own_key:
-                    return Source.RETURNED, lane, len(lane.returned) - 1 - skipped
+                    return Source.RETURNED, lane, skipped
     for lane in queue.in_order:
-        older = list(takewhile(run.__gt__, islice(reversed(lane.returned), key_order.LOOK_AHEAD_RUNS)))
+        older = list(takewhile(run.__gt__, islice(lane.returned, key_order.LOOK_AHEAD_RUNS)))
         is_full = len(older) == key_order.LOOK_AHEAD_RUNS
         for skipped, key in enumerate(map(key_of, older)):
             if key not in held if is_full else key == own_key:
-                return Source.RETURNED, lane, len(lane.returned) - 1 - skipped
+                return Source.RETURNED, lane, skipped
         if is_full:
             return None
     return (Source.REPLAYED, queue.base, extent.start) if len(order.busy) < key_order.BUSY_KEYS_MAX else None

@@ -10,7 +10,7 @@ from node.broker.queues.ordering.kind import KeyedKind, order_of
 from node.broker.queues.ordering.limits import NS_PER_MS
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, Run, count_of, key_of, returns_of
+from node.broker.queues.state.runs import COUNT, Run, key_of, returns_of
 
 LIMIT_HOLD_REASONS: Final = ("x-delivery-rate", "x-max-unacked", "x-key-delivery-rate", "x-key-max-unacked")
 """The results of `held_by` that someone has asked for, and that more consumers would not change."""
@@ -83,20 +83,20 @@ def summarize_fairness(queue: Queue) -> FairSummary | None:
         return None
     if all(not (lane.ready or lane.packed) for lane in queue.in_order):
         return FairSummary(0, order.is_rekeying)
-    returned = sum([sum(map(count_of, lane.returned)) for lane in queue.in_order])
+    returned = sum([lane.returned.message_count for lane in queue.in_order])
     return FairSummary(queue.ready_count - order.parked.count - returned, order.is_rekeying)
 
 
 def summarize_order(order: KeyOrder) -> OrderSummary:
-    oldest_ms = min(filter(None, map(order.since.get, order.busy)), default=None)
+    oldest_ms = min(filter(None, order.busy_since().values()), default=None)
     return OrderSummary(len(order.busy), order.parked.count, oldest_ms, order.is_rekeying)
 
 
 def busy_keys(queue: Queue, order: KeyOrder, count: int, only: int | None = None) -> list[BusyKey]:
     """The `count` keys that have been at their present message for longest, or `only` one."""
-    since = order.since
-    wanted = order.busy.keys() if only is None else order.busy.keys() & {only}
-    chosen = dict.fromkeys(nsmallest(count, wanted & since.keys(), key=since.__getitem__))
+    since = order.busy_since()
+    wanted = since.keys() if only is None else since.keys() & {only}
+    chosen = dict.fromkeys(nsmallest(count, wanted, key=since.__getitem__))
     found: dict[int, BusyKey] = {}
 
     def note(run: Run, holder: ConsumerKey | None, retry_at_ms: int | None) -> None:

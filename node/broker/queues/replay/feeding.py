@@ -83,7 +83,7 @@ def _precedes(queue: Queue, run: Run, lane: Lane) -> bool:
     priority = run[TRAITS][PRIORITY] & PRIORITY_MASK
     if priority != lane.priority:
         return queue.lane_rank(priority) > queue.lane_rank(lane.priority)
-    return not lane.returned or run < lane.returned[-1]
+    return not lane.returned.run_count or run < lane.returned.oldest
 
 
 def next_extents(replay: Replay, count_max: int) -> list[Extent]:

@@ -10,10 +10,14 @@ A block has at least one record.
 """
 
 import struct
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from functools import cache, lru_cache
 from operator import mul, sub
 from typing import NamedTuple
+
+CHUNK_RECORDS = 4096
+"""Of a larger block, only so many values at a time are objects."""
 
 _HEAD = struct.Struct(">IB")
 _VALUE = struct.Struct(">Q")
@@ -48,8 +52,10 @@ def encode(columns: Sequence[Sequence[int]]) -> bytes:
         lows.append(low)
         highs.append(high)
         widths.append(width)
-        if width:
-            parts.append(struct.pack(f">{count}{_STRUCT_CODES[width]}", *[value - low for value in values]))
+        for at in range(0, count, CHUNK_RECORDS) if width else ():
+            size = CHUNK_RECORDS if at + CHUNK_RECORDS < count else count - at
+            distances = [value - low for value in values[at : at + size]]
+            parts.append(struct.pack(f">{size}{_STRUCT_CODES[width]}", *distances))
     limits = struct.pack(f">{2 * len(columns)}Q", *lows, *highs)
     return b"".join([_HEAD.pack(count, len(columns)), bytes(widths), limits, *parts])
 
@@ -129,6 +135,26 @@ def positions_within(block: bytes, field: int, first: int, last: int) -> Sequenc
     return [at for at, distance in enumerate(_base_and_deltas(block, field)[1]) if first <= distance <= last]
 
 
+def position_behind(block: bytes, values: Sequence[int]) -> int:
+    """Like `bisect_right` for the values of the first columns, by which the block must be sorted."""
+    lows, lows_at, first, stored = _layout_of(block)
+    start, stop = 0, (count := record_count(block))
+    for field, distance in enumerate(map(sub, values, lows.unpack_from(block, lows_at))):
+        if field in stored:
+            width, before = stored[field]
+            at = first + count * before
+            distances = (
+                block[at : at + count] if width == 1 else _column_layout(count, width).unpack_from(block, at)
+            )
+            start, stop = (
+                bisect_left(distances, distance, start, stop),
+                bisect_right(distances, distance, start, stop),
+            )
+        elif distance:
+            return start if distance < 0 else stop
+    return stop
+
+
 def lowest_from(block: bytes, field: int, first: int) -> int | None:
     """Return a lower bound of the values from `first` on, which is not below it. None: there is no such value."""
     low, high = bounds(block, field)
@@ -199,8 +225,8 @@ def with_values(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
     return bytes(changed)
 
 
-def with_record(block: bytes, values: Sequence[int]) -> bytes | None:
-    """Add a record without decoding the block. None: it does not fit the lowest values and the widths."""
+def with_record(block: bytes, values: Sequence[int], position: int | None = None) -> bytes | None:
+    """Add a record, by default as the last, without decoding. None: it does not fit the lowest values and widths."""
     limits, lows_at, start, stored = _layout_of(block)
     count, highs_at = record_count(block), lows_at + limits.size
     distances = list(map(sub, values, limits.unpack_from(block, lows_at)))
@@ -211,7 +237,8 @@ def with_record(block: bytes, values: Sequence[int]) -> bytes | None:
         if distances[field] >> 8 * width:  # also if it is negative
             return None
         at = start + count * before
-        parts += (block[at : at + count * width], distances[field].to_bytes(width))
+        cut = at + (count if position is None else position) * width
+        parts += (block[at:cut], distances[field].to_bytes(width), block[cut : at + count * width])
         distances[field] = 0
     if any(distances):
         return None

@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from itertools import chain, islice, repeat, starmap
 from math import ceil
 from operator import itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.returned import NO_RETURNED, ReturnedRuns
 from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
@@ -23,10 +24,8 @@ from node.broker.queues.state.runs import (
     RUN_MEMORY_BYTES,
     TRAITS,
     Run,
-    are_joinable,
     attempted,
     first_part,
-    join_adjacent,
     last_part,
 )
 from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
@@ -65,11 +64,10 @@ class Lane:
     ready_number: int = 0  # of the block that `ready` came from
     tail: MutableSequence[Run] = field(init=False)
     head: int = 0
-    returned: list[Run] = EMPTY_LIST  # newest first, so that the next is popped from the end
+    returned: ReturnedRuns = NO_RETURNED
     is_head_taken: bool = False  # runs have left `ready` since the last checkpoint
     dirty_end_position: int = 0  # runs before this position may have changed since then
-    returned_unchanged_count: int = 0  # so many at the start of `returned` are as at the last checkpoint
-    returned_saved_count: int = 0  # the length of `returned` at that checkpoint
+    returned_saved_count: int = 0  # the runs that the store has in the rows of `legacy.returned`
     saved: SavedLane = NOTHING_SAVED
 
     def __post_init__(self) -> None:
@@ -77,7 +75,7 @@ class Lane:
 
     @property
     def is_empty(self) -> bool:
-        return not (self.ready or self.returned or self.packed)
+        return not (self.ready or self.returned.run_count or self.packed)
 
     @property
     def first_index(self) -> int:
@@ -88,8 +86,8 @@ class Lane:
     @property
     def first_run(self) -> Run | None:
         """Like `next_run`, but packed runs stay packed."""
-        if self.returned:
-            return self.returned[-1]
+        if self.returned.run_count:
+            return self.returned.oldest
         if self.ready:
             return self.ready[0]
         return packed.first_run(self.packed[0][1]) if self.packed else None
@@ -152,10 +150,14 @@ class Lane:
 
     def next_block(self) -> bytes | None:
         """Return the block that begins with the next run. None: the next run is not packed, or there is none."""
-        return self.packed[0][1] if self.packed and not (self.ready or self.returned) else None
+        if self.returned.run_count:
+            return self.returned.next_block()
+        return self.packed[0][1] if self.packed and not self.ready else None
 
     def take_block(self) -> bytes:
         """Remove and return the block that `next_block` has returned."""
+        if self.returned.run_count:
+            return self.returned.take_block()
         before = self.packed_count
         block = self._pop_block()
         if not self.packed:
@@ -179,24 +181,16 @@ class Lane:
 
     def next_run(self) -> Run | None:
         """Return the next run, None if the lane is empty."""
-        if self.returned:
-            return self.returned[-1]
+        if self.returned.run_count:
+            return self.returned.oldest
         if self.packed and not self.ready:
             self._unpack_next_block()
         return self.ready[0] if self.ready else None
 
     def take(self, limit: int) -> Run:
         """Remove and return the next run, or its first `limit` (>= 1) messages. The lane must not be empty."""
-        returned = self.returned
-        if returned:
-            run = returned.pop()
-            if run[COUNT] > limit:
-                returned.append(last_part(run, limit))
-                run = first_part(run, limit)
-                self.returned_unchanged_count = min(self.returned_unchanged_count, len(returned) - 1)
-            else:
-                self.returned_unchanged_count = min(self.returned_unchanged_count, len(returned))
-            return run
+        if self.returned.run_count:
+            return self.returned.take_at((0, 0), limit)
         self.is_head_taken = True
         if self.packed and not self.ready:
             self._unpack_next_block()
@@ -234,22 +228,6 @@ class Lane:
             self._make_ready_deque_if_long()
         return run
 
-    def find_returned(self, run: Run) -> int:
-        """The index in `returned` of the oldest run that has a message of `run`. -1: none has."""
-        place = _insertion_index(self.returned, run[:COUNT])
-        for at in range(min(place, len(self.returned) - 1), max(place - 2, -1), -1):
-            other = self.returned[at]
-            if other[:FIRST] == run[:FIRST] and -other[COUNT] < other[FIRST] - run[FIRST] < run[COUNT]:
-                return at
-        return -1
-
-    def take_returned(self, at: int) -> Run:
-        """Remove and return the first message of `returned[at]`."""
-        run = self.returned[at]
-        self.returned[at : at + 1] = [last_part(run, 1)] if run[COUNT] > 1 else []
-        self.returned_unchanged_count = min(self.returned_unchanged_count, at)
-        return first_part(run, 1)
-
     def put_back(self, runs: list[Run]) -> None:
         """Like `prepend`, for a few runs that are about to be taken."""
         if self.packed and not self.ready:
@@ -260,9 +238,9 @@ class Lane:
     def prepend(self, blocks: list[bytes]) -> None:
         """Put runs before all that were never delivered. All get new positions."""
         self.pack()
-        blocks, returned = blocks + self.blocks(), self.returned[:]
+        blocks, returned = blocks + [block for _, block in self.packed], self.returned
         self.clear()
-        self.returned += returned
+        self.returned = returned
         for number, block in enumerate(blocks):
             self.put_packed(number, block)
 
@@ -271,19 +249,11 @@ class Lane:
 
         All runs get new positions, as if they were taken out and put in again.
         """
-        low, high = (
-            _insertion_index(self.returned, (step.last + 1,)),
-            _insertion_index(self.returned, (step.first,)),
-        )
-        if low < high:
-            self.returned[low:high] = [
-                part for run in self.returned[low:high] for part in reversed(step.change(run))
-            ]
-            self.returned_unchanged_count = min(self.returned_unchanged_count, low)
+        self.returned.rewrite(lambda runs: list(chain.from_iterable(map(step.change, runs))), step.may_change)
         self.pack()
         self.head, self.is_head_taken = self.end, True
         blocks, count = list(self.packed), len(self.packed)
-        for at in reversed(step.affected_blocks(self.blocks())):
+        for at in reversed(step.affected_blocks(map(itemgetter(1), blocks))):
             number, block = blocks[at]
             changed = step.apply(block)
             if isinstance(changed, bytes):
@@ -347,32 +317,25 @@ class Lane:
 
     def requeue(self, runs: list[Run]) -> None:
         """Make runs (ascending, not empty) ready again, in their old order."""
-        batch = join_adjacent(runs) if len(runs) > 1 else runs
-        if not self.returned:
-            self.returned += batch[::-1]
-            self.returned_unchanged_count = 0
-            return
-        place = _insertion_index(self.returned, batch[-1])
-        if len(batch) == 1:
-            place = _insert(self.returned, place, batch[0])
-        else:
-            tail = self.returned[place:] + batch
-            tail.sort(reverse=True)
-            self.returned[place:] = tail
-        self.returned_unchanged_count = min(self.returned_unchanged_count, place)
+        self.ensure_returned().add(runs)
+
+    def ensure_returned(self) -> ReturnedRuns:
+        if self.returned is NO_RETURNED:
+            self.returned = ReturnedRuns()
+        return self.returned
 
     def clear(self) -> None:
         self.is_head_taken = True
         self.head = self.end
-        self.returned_unchanged_count = self.packed_count = 0
+        self.packed_count = 0
         self.ready.clear()
         self.packed.clear()
         self.tail = self.ready
-        self.returned.clear()
+        self.returned = NO_RETURNED
 
     def shrink(self) -> None:
         """Give up the tables that are empty."""
-        self.returned = self.returned or EMPTY_LIST
+        self.returned = self.returned if self.returned.run_count else NO_RETURNED
         if not self.ready:
             self.ready = []
         if not self.packed:
@@ -380,7 +343,10 @@ class Lane:
 
     def unpacked_runs(self) -> list[Run]:
         """Return all runs that are not packed, also those that came back."""
-        return [*self.unpacked_new_runs(), *self.returned]
+        return [
+            *self.unpacked_new_runs(),
+            *(self.returned.unpacked_runs() if self.returned.run_count else ()),
+        ]
 
     def unpacked_new_runs(self) -> Iterable[Run]:
         return chain(self.ready, self.tail) if self.packed else self.ready
@@ -388,12 +354,15 @@ class Lane:
     @property
     def unpacked_bytes(self) -> int:
         """The memory of its runs that are not packed."""
-        return RUN_MEMORY_BYTES * (
-            len(self.ready) + (len(self.tail) if self.packed else 0) + len(self.returned)
-        )
+        returned_bytes = 0 if self.returned is NO_RETURNED else self.returned.unpacked_bytes
+        return returned_bytes + RUN_MEMORY_BYTES * (len(self.ready) + (len(self.tail) if self.packed else 0))
 
     def blocks(self) -> list[bytes]:
-        return list(map(itemgetter(1), self.packed))
+        """Return all other runs."""
+        return [
+            *(self.returned.blocks() if self.returned.run_count else ()),
+            *map(itemgetter(1), self.packed),
+        ]
 
     def runs(self) -> Iterator[Run]:
         """Iterate over the runs that were never delivered, in their order."""
@@ -427,22 +396,6 @@ class Lane:
             start = max(start - size, 0)
         return runs + _slice_runs(self.tail, start, count - len(runs)) if self.packed else runs
 
-    def returned_from(self, start: tuple[int, int, int], count: int) -> list[Run]:
-        """Return about `count` of the runs that came back, in their order.
-
-        Args:
-            start: log index, command offset and record of the first message.
-            count: a run that has only a part of its messages behind `start` comes in addition.
-        """
-        place = _insertion_index(self.returned, start)
-        runs = self.returned[max(place - count, 0) : place]
-        for run in self.returned[place : place + 1]:
-            skipped = start[2] - run[FIRST]
-            if run[:2] == start[:2] and skipped < run[COUNT]:
-                runs.append(last_part(run, skipped))
-        runs.reverse()
-        return runs
-
 
 def with_returns_counted(runs: list[Run], *, failed: bool, returns_max: int) -> list[Run]:
     """Sort runs that have come back, and count one more return for each. If `failed`, count a failure too."""
@@ -461,28 +414,3 @@ def _slice_runs(runs: MutableSequence[Run], start: int, count: int) -> list[Run]
     part = list(islice(runs, count))
     runs.rotate(start)
     return part
-
-
-def _insertion_index(descending: list[Run], run: tuple[Any, ...]) -> int:
-    """Return the position of the first run that is older than `run`."""
-    low, high = 0, len(descending)
-    while low < high:
-        middle = (low + high) // 2
-        if descending[middle] > run:
-            low = middle + 1
-        else:
-            high = middle
-    return low
-
-
-def _insert(descending: list[Run], place: int, run: Run) -> int:
-    """Insert a run, and join it with its neighbours if possible. Returns the first position that changed."""
-    start = stop = place
-    if place and are_joinable(run, descending[place - 1]):
-        start -= 1
-        run = first_part(run, run[COUNT] + descending[start][3])
-    if place < len(descending) and are_joinable(descending[place], run):
-        stop += 1
-        run = first_part(descending[place], descending[place][3] + run[COUNT])
-    descending[start:stop] = [run]
-    return start

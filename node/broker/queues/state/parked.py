@@ -13,6 +13,7 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.parked_loops import loops
 from node.broker.queues.state.parked_reference import Block
+from node.broker.queues.state.returned import NO_RETURNED
 from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
@@ -38,6 +39,7 @@ class ParkedRuns:
     """
 
     __slots__ = ("_tail", "by_key", "count", "end", "packed")
+    returned: Final = NO_RETURNED  # they stay in their lanes
 
     def __init__(self) -> None:
         self.clear()

@@ -14,7 +14,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.observer import Observer
-from node.broker.queues.state import packed
+from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import (
     ACKED,
     EXITS_FROM_OUTBOX,
@@ -253,10 +253,10 @@ class Queue(CountedByOwner):
         if consumer.settles_on_send or self.settings.frees_ids_at_delivery:
             self.suspend_ids(runs, is_suspended=True)
 
-    def suspend_ids(self, runs: Iterable[Run], *, is_suspended: bool) -> None:
+    def suspend_ids(self, runs: Iterable[Run], blocks: Sequence[bytes] = (), *, is_suspended: bool) -> None:
         """Let messages give up their unique ids, or take them again. It holds from the next command on."""
         if (ids := self.unique_ids) is not None and ids.count:
-            ids.unswept_suspensions += [(run, is_suspended) for run in runs]
+            ids.unswept_suspensions.append((list(runs), blocks, is_suspended))
             self.observer.exit_observers.unswept_queue_uids[self.uid] = None
 
     def drop(self, runs: list[Run], reason: Exit) -> None:
@@ -337,7 +337,7 @@ class Queue(CountedByOwner):
             return self.base
         if self.settings.has_quorum_priorities:  # there a redelivery goes first, whatever its priority
             for lane in self.in_order:
-                if lane.returned and lane.returned[-1][RETURNS]:
+                if lane.returned.run_count and lane.returned.oldest[RETURNS]:
                     return lane
         for lane in self.in_order:
             if not lane.is_empty:
@@ -476,6 +476,21 @@ class Queue(CountedByOwner):
             runs = [run for run in runs if run[FAILURES] <= limit]
         return runs
 
+    def enforce_delivery_limit(self, now: int) -> None:
+        """Dead-letter the ready messages that exceed a new limit. Only returned ones can have failed."""
+        limit, blocks = self.settings.delivery_limit, []
+
+        def keep_within(runs: Sequence[Run]) -> list[Run]:
+            if exhausted := [run for run in runs if run[FAILURES] > limit]:
+                blocks.append(packed.pack(exhausted))
+            return [run for run in runs if run[FAILURES] <= limit]
+
+        for lane in self.in_order:
+            lane.returned.rewrite(keep_within, lambda block: columns.bounds(block, FAILURES)[1] > limit)
+        reason = DeathReason.DELIVERY_LIMIT
+        count = sum([self._dispose_of_ready_block(block, reason, now) for block in blocks])
+        self.count_exit(_EXIT_BY_DEATH_REASON[reason], count, (), blocks, is_sent=self.settings.dead_letters)
+
     def make_ready_again(self, runs: list[Run]) -> None:
         self.kind.on_ready_again(runs)
         count = size_bytes = 0
@@ -547,7 +562,7 @@ class Queue(CountedByOwner):
             blocks: list[bytes] = []
             count = 0
             while True:
-                block = lane.next_block() if lane.packed else None
+                block = lane.next_block() if lane.packed or lane.returned.run_count else None
                 if block is not None and packed.has_expired(block, now):
                     count += self._dead_letter_block(lane, expired, DeathReason.EXPIRED, now)
                     blocks += (block,)
@@ -590,7 +605,9 @@ class Queue(CountedByOwner):
                 if excess <= 0:
                     break
                 excess_bytes = 0
-            block = lane.next_block() if lane.packed else None
+            # A backfill may have passed only some runs of a block.
+            is_by_block = not self.awaits_size_backfill if lane.returned.run_count else lane.packed
+            block = lane.next_block() if is_by_block else None
             if block is not None and (
                 excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
             ):
@@ -616,7 +633,7 @@ class Queue(CountedByOwner):
 
     def _oldest_ready_source(self) -> Lane | ParkedRuns:
         """The parked messages stand between the returned ones and the rest."""
-        returned = [lane for lane in self.in_order if lane.returned]
+        returned = [lane for lane in self.in_order if lane.returned.run_count]
         return returned[0] if returned else next(front for front in self.ready_sources if not front.is_empty)
 
     def capacity(self, size: int) -> int:
@@ -643,7 +660,9 @@ class Queue(CountedByOwner):
         """
         if before:
             self.dead_letter(before, reason, now)
-        block = lane.take_block()
+        return self._dispose_of_ready_block(lane.take_block(), reason, now)
+
+    def _dispose_of_ready_block(self, block: bytes, reason: DeathReason, now: int) -> int:
         count, size_bytes = packed.count_and_bytes(block)
         self.ready_count -= count
         self.ready_bytes -= size_bytes

@@ -52,7 +52,7 @@ class UniqueIds:
         suspended_count: of those that are suspended.
         pages: by number.
         unswept_runs, unswept_blocks: messages that have left, and await `sweep`. There are none between two commands.
-        unswept_suspensions: likewise, runs whose records are to be suspended (True) or resumed, in this order.
+        unswept_suspensions: likewise, runs and blocks whose records to suspend (True) or resume, in this order.
     """
 
     __slots__ = (
@@ -71,7 +71,7 @@ class UniqueIds:
     def __init__(self) -> None:
         self.unswept_runs: list[Run] = []
         self.unswept_blocks: list[bytes] = []
-        self.unswept_suspensions: list[tuple[Run, bool]] = []
+        self.unswept_suspensions: list[tuple[list[Run], Sequence[bytes], bool]] = []
         self._clear()
 
     def _clear(self) -> None:
@@ -256,8 +256,8 @@ class UniqueIds:
 
     def sweep_suspensions(self) -> Steps[None]:
         suspensions, self.unswept_suspensions = self.unswept_suspensions, []
-        for run, is_suspended in suspensions:
-            for part in _split_into_steps((run,), ()):
+        for runs, blocks, is_suspended in suspensions:
+            for part in _split_into_steps(runs, blocks):
                 self._set_suspended(part, is_suspended=is_suspended)
                 yield
 

@@ -17,7 +17,7 @@ def runs_from(first: int, sizes: list[int]) -> list[Run]:
 
 
 def view(lane: Lane) -> Any:
-    return list(lane.runs()), lane.returned, lane.head, lane.end, lane.is_empty
+    return list(lane.runs()), list(lane.returned), lane.head, lane.end, lane.is_empty
 
 
 @given(st.lists(counts.filter(bool), max_size=4), st.data())

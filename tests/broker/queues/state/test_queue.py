@@ -28,7 +28,7 @@ def test_requeue_counts_returns_and_failures_of_each_piece() -> None:
     queue.requeue([run(1, 0, 2), run(1, 2, 2)], failed=False, now=0)
     queue.requeue([run(1, 4, 2)], failed=True, now=0)
     queue.requeue([run(1, 6, 2, 1)], failed=False, now=0)
-    assert queue.base.returned == [run(1, 6, 2, 2), run(1, 4, 2, 1, 1), run(1, 0, 4, 1)]
+    assert list(queue.base.returned) == [run(1, 0, 4, 1), run(1, 4, 2, 1, 1), run(1, 6, 2, 2)]
     assert queue.ready_count == 8
 
 
@@ -52,7 +52,7 @@ def test_attempts_stop_counting_at_their_bound() -> None:
     """A message that is returned for ever still fits its row."""
     queue = Queue(7, QueueConfig())
     queue.requeue([run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)], failed=True, now=0)
-    assert queue.base.returned == [run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)]
+    assert list(queue.base.returned) == [run(1, 0, 1, ATTEMPTS_MAX, ATTEMPTS_MAX)]
 
 
 def test_held_run_is_cut_at_chunk_borders() -> None:
