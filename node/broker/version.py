@@ -36,6 +36,7 @@ class Behaviour(IntEnum):
     """Acks of a holder of basic.get do not count against its read-ahead. The slices of a replay say that they are.
     A stream's size limit rounds towards keeping. Streams that are created within a week of a rollback skip offsets.
     A queue notes which deduplication ids it had at its last dead letter, and forgets those in a recovery.
+    The queues of a fanout share its deduplication ids, and take messages with new ids in bulk.
     The record of a new link says that it was created since this release."""
 
 

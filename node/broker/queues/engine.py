@@ -19,6 +19,7 @@ from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
+from node.broker.queues.state.id_pool import IdPool
 from node.broker.queues.state.inbox import Inbox
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
@@ -124,6 +125,7 @@ class Engine:
         self.inbox = inbox
         self.moved_away_uids: set[int] = set()
         self.dirty = DirtyQueues()
+        self.id_pool = IdPool()
         self.observer = effects.observer
         self.exit_observers: ExitObservers[Queue] = self.observer.exit_observers
         self.settled: defaultdict[int, int] = defaultdict(int)
@@ -219,7 +221,12 @@ class Engine:
         self.slices_left = ASSIGN_SLICES_MAX
 
     def sweep(self) -> Steps[None]:
-        """Free the unique ids of messages that have left in bulk. No command may run before that."""
+        """Free the unique ids of messages that have left in bulk. No command may run before that.
+
+        Also free the pooled ids that all queues have forgotten. That must be done by the end of the entry.
+        """
+        if self.id_pool.released:
+            yield from self.id_pool.sweep()
         while self.exit_observers.unswept_queue_uids:
             queue = self.stored.get(self.exit_observers.unswept_queue_uids.popitem()[0])
             if queue is not None and (ids := queue.unique_ids) is not None:
@@ -476,6 +483,7 @@ class Engine:
                     self.effects.cancel(consumer)
                 self.consumers.remove(consumer, queue)
             self._remove_from_indexes(queue)
+        queue.dedup_window.log.release()
         self.dirty.drop(queue)
 
     def seal(self, queue: Queue) -> None:

@@ -177,7 +177,7 @@ class QueueMachine:
                 continue
             except ConditionFailed as failed:
                 failed.skip(batch)
-        if engine.exit_observers.unswept_queue_uids:
+        if engine.exit_observers.unswept_queue_uids or engine.id_pool.released:
             yield from engine.sweep()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()

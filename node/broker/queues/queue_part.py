@@ -6,7 +6,7 @@ from functools import partial
 from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.steps import Steps
 from node.broker.queues import checksums
-from node.broker.queues.checkpoint import machine_rows
+from node.broker.queues.checkpoint import duplicates, machine_rows
 from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.admin import decode_create_queue
@@ -27,6 +27,7 @@ from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
 from node.broker.queues.sizes import count_queue_memory
+from node.broker.queues.state.id_pool import PAGE_KEY_PREFIX
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import handlers as streams
 from node.broker.queues.streams.kind import stream_of
@@ -97,7 +98,7 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
 class QueuePart(ShardPart):
     """Its state is the engine, whose timers and unfinished work the machine reads without this class."""
 
-    KEY_PREFIXES = b"0QX" + _OVERFLOW_PREFIX + _ROLLBACK_KEY
+    KEY_PREFIXES = b"0QX" + PAGE_KEY_PREFIX + _OVERFLOW_PREFIX + _ROLLBACK_KEY
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
@@ -119,6 +120,7 @@ class QueuePart(ShardPart):
         engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
         take = engine.dirty.all_rows if full else engine.dirty.changed_rows
         rows: list[Row] = [*take(engine.stored, engine.expired, version)]
+        rows += engine.id_pool.take_rows(full=full)
         if is_new_format:
             origins = engine.effects.unreported_overflows
             nodes = sorted(origins if full else origins ^ self._saved_overflow_origins)
@@ -142,10 +144,13 @@ class QueuePart(ShardPart):
         rollback_ts = U64.unpack(own[_ROLLBACK_KEY])[0] if _ROLLBACK_KEY in own else 0
         self._rollback_ts = self._saved_rollback_ts = rollback_ts
         rows[:] = [row for row in rows if row[0] not in origins and row[0] != _ROLLBACK_KEY]
+        if pages := [row for row in rows if row[0][:1] == PAGE_KEY_PREFIX]:
+            rows[:] = [row for row in rows if row[0][:1] != PAGE_KEY_PREFIX]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphan_rows(rows)
         yield
         stored = yield from machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4)
+        engine.id_pool = yield from duplicates.restore_pool(pages, stored[0].values())
         yield from engine.load(*stored)
         engine.dirty = dirty
         self._saved_overflow_origins = {OVERFLOW_KEY.unpack(key)[1] for key in origins}

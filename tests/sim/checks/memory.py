@@ -74,6 +74,8 @@ def _compared_alone(core: NodeCore, scale: "Scale") -> Iterator[tuple[str, int, 
     """What has a count of its own, each with its real bytes, its counted bytes, and their slack."""
     sizes = Sizes()
     for machine in core.queues.values():
+        pool = machine._engine.id_pool
+        yield "pooled ids", scale.weigh([pool]), _counted([pool]), SLACK_BYTES
         for queue in machine._engine.stored.values():
             sizes.by_holder.clear()
             count_queue_memory(queue, sizes)

@@ -4,6 +4,7 @@ import struct
 from collections.abc import Iterable, Iterator
 from dataclasses import astuple
 
+from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.layout import (
     DEDUP,
     DEDUP_LIMITS,
@@ -15,6 +16,8 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.state.dedup import IdLimits
 from node.broker.queues.state.digest_log import CHUNK_SHIFT
+from node.broker.queues.state.id_pool import IdPool
+from node.broker.queues.state.pooled_log import Piece, PooledLog
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 
@@ -26,6 +29,24 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     yield from _id_rows(queue, queue.dedup_window.chunks())
     for source_uid, source in queue.sources.items():
         yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, SOURCE_WINDOW, source_uid), _encode_source_window(source)
+
+
+def unpooled_chunks(queue: Queue) -> Iterator[tuple[bytes, list[Piece]]]:
+    """What replaces some of `all_rows` outside the shard, where its pool is not."""
+    if type(log := queue.dedup_window.log) is PooledLog:
+        for number in range(log.first, log.first + len(log.chunks)):
+            yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, DEDUP, number), log.pieces(number)
+
+
+def restore_pool(rows: list[tuple[bytes, bytes]], queues: Iterable[Queue]) -> Steps[IdPool]:
+    pool = IdPool()
+    for row in sorted(rows):
+        pool.read_row(*row)
+        yield
+    for queue in queues:
+        if type(log := queue.dedup_window.log) is PooledLog:
+            yield from log.join(pool)
+    return pool
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:

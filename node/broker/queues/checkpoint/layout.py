@@ -3,6 +3,7 @@
 Keys, all big-endian:
 
     0                                        version of the layout
+    D page u64                               deduplication ids of fanouts (since version 22): a mask, and digests
     X uid                                    an expired queue
     Q uid 0                                  queue: version, numbers, config, books, lanes, consumers with credit
     Q uid 1 priority u8 chunk u64            ready runs at positions chunk * 256 ...
@@ -11,7 +12,8 @@ Keys, all big-endian:
     Q uid 4 origin u16 consumer u64 chunk    what it holds: delivery ids chunk * 1024 ...
     Q uid 5 due u64 index u64 offset first   a delayed run
     Q uid 6 number u64                       dead letters that wait to be forwarded
-    Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...; since version 21 digests
+    Q uid 7 chunk u64                        deduplication ids at positions chunk * 256 ...; since version 21 digests,
+                                             and since version 22 also references to pages
     Q uid 8 source u64                       which dead letters of another queue have arrived
     Q uid 9                                  its consumers are paused: since when, and by whom
     Q uid 10 priority u8 number u64          a block of ready runs

@@ -14,13 +14,16 @@ from node.broker.queues.checkpoint.layout import (
 from node.broker.queues.kind import Blocks
 from node.broker.queues.legacy import returned, unpacked
 from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
+from node.broker.queues.state.pooled_log import join_pieces
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.unused import EMPTY_DICT
 
 
 def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
-    """In no order. `packed` is the result of `blocks.pack`. None: the rows are in the layout without blocks."""
+    """In no order. `packed` is the result of `blocks.pack`. None: the rows are without blocks and the pool of ids."""
     rows = cheap_rows(queue, packed)
+    if packed is None and (unpooled := dict(duplicates.unpooled_chunks(queue))):
+        rows = [(key, join_pieces(unpooled[key]) if key in unpooled else value) for key, value in rows]
     if queue.consumers.by_key:
         rows += [(key, consumers.encode_held(chunk)) for key, chunk in consumers.held_chunks(queue)]
     if not queue.has_no_message_state:

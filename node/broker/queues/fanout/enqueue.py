@@ -20,11 +20,15 @@ from node.broker.queues.commands.publishing import (
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout import loops
 from node.broker.queues.fanout.shares import Command, Shares, are_shareable
-from node.broker.queues.handlers.arrival import offer_to_queues, reply_to_enqueue
+from node.broker.queues.handlers.admission import expire_dedup_ids, remember_dedup_ids
+from node.broker.queues.handlers.arrival import by_step, offer_to_queues, reply_to_enqueue
 from node.broker.queues.handlers.numbered import are_all_new, record_accepted_numbers
 from node.broker.queues.state.books import Exit
+from node.broker.queues.state.dedup import digests_of
+from node.broker.queues.state.id_pool import FanoutIds
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
+from node.broker.version import Behaviour
 
 QUEUES_MIN = 8
 """A command for so many queues is a fanout."""
@@ -32,8 +36,6 @@ COMMANDS_MAX = 64
 """Most commands that are applied together."""
 SPREAD_STEP_QUEUES_MAX = 256
 """Most queues that get their share in one step, and so most consumers of one effect."""
-ADMIT_STEP_QUEUES_MAX: Final = 32
-"""Most queues that admit a command themselves in one step."""
 
 _EXIT_MAXLEN: Final = Exit.MAXLEN  # enum attribute access is slow
 _NO_OPTIONS: Final = MessageOptions()
@@ -42,7 +44,7 @@ _TARGETS_OFFSET: Final = ENQUEUE_HEAD.size - 2
 
 
 class Fanout:
-    """Raises `MalformedCommand` only when it is made."""
+    """Raises `MalformedCommand` only when it is made. Unless it `is_bulk`, it only divides the work into steps."""
 
     __slots__ = (
         "_can_share_runs",
@@ -50,21 +52,34 @@ class Fanout:
         "_data",
         "_engine",
         "_interned",
+        "_is_bulk",
         "_meta",
         "_options",
+        "_pooled_ids",
         "_shares",
     )
 
     def __init__(
-        self, engine: Engine, meta: ApplyContext, data: bytes, offset: int, options: MessageOptions | None
+        self,
+        engine: Engine,
+        meta: ApplyContext,
+        data: bytes,
+        offset: int,
+        options: MessageOptions | None,
+        *,
+        is_bulk: bool,
     ) -> None:
         self._engine, self._meta, self._data, self._options = engine, meta, data, options
         is_traced = engine.observer.flagged is not None and engine.observer.flagged[0] == offset
-        self._can_share_runs = not is_traced and (options is None or are_shareable(options))
-        is_numbered = options is not None and (options.source_uid or options.source_seq)
+        ids = () if options is None else options.dedup_ids
+        self._is_bulk = is_bulk
+        may_share = is_bulk and (not ids or engine.version >= Behaviour.RELEASE_1_2)
+        self._pooled_ids = ids if may_share else ()
+        self._can_share_runs = may_share and not is_traced and (options is None or are_shareable(options))
+        is_alone = options is not None and (options.source_uid or options.source_seq or ids)
         self._commands = list(
             _read_same_target_commands(
-                data, offset, COMMANDS_MAX if self._can_share_runs and not is_numbered else 1
+                data, offset, COMMANDS_MAX if self._can_share_runs and not is_alone else 1
             )
         )
         self._shares: dict[tuple[int, int], Shares] = {}
@@ -73,10 +88,14 @@ class Fanout:
     def apply(self, uids: tuple[int, ...]) -> Steps[None]:
         engine, commands = self._engine, self._commands
         engine.fanout_applied_offset, missing = commands[-1].offset, len(uids)
+        if self._pooled_ids:
+            yield from engine.id_pool.begin_fanout(digests_of(self._pooled_ids))
         for start in range(0, len(uids), SPREAD_STEP_QUEUES_MAX):
             queues = list(filter(None, map(engine.queues.get, uids[start : start + SPREAD_STEP_QUEUES_MAX])))
             missing -= len(queues)
             yield from self._enqueue(queues, 0, len(commands))
+        if self._pooled_ids:
+            engine.id_pool.end_fanout()
         for each in commands:
             head = (each.request_id, each.offset, len(each.sizes), self._options)
             reply_to_enqueue(
@@ -85,16 +104,35 @@ class Fanout:
 
     def _enqueue(self, queues: list[Queue], start: int, stop: int) -> Steps[None]:
         """Apply the commands [start, stop). Queues that cannot take them at once get each half by itself."""
-        if self._can_share_runs:
+        if self._can_share_runs and (ids := self._engine.id_pool.current) is not None:
+            queues = yield from self._spread_with_ids(queues, ids)
+        elif self._can_share_runs:
             queues = self._spread(queues, start, stop)
             yield
         if queues and stop - start > 1:
             yield from self._enqueue(queues, start, (start + stop) // 2)
             yield from self._enqueue(queues, (start + stop) // 2, stop)
             return
-        for at in range(0, len(queues), ADMIT_STEP_QUEUES_MAX):
-            self._admit_individually(queues[at : at + ADMIT_STEP_QUEUES_MAX], self._commands[start])
+        for some in by_step(queues, len(self._commands[start].sizes)) if queues else ():
+            self._admit_individually(some, self._commands[start])
             yield
+
+    def _spread_with_ids(self, queues: list[Queue], ids: FanoutIds) -> Steps[list[Queue]]:
+        """Like `_spread`, for the queues to which all ids are new."""
+        engine, options, asked = self._engine, self._options or _NO_OPTIONS, []
+        for some in by_step(queues, len(ids.digests)):
+            for queue in some:
+                if not options.source_uid or are_all_new(queue, options):
+                    expire_dedup_ids(queue, engine.now)
+                    if queue.dedup_window.are_all_new(ids):
+                        asked.append(queue)
+            yield
+        taken = _without(asked, self._spread(asked, 0, 1))
+        for some in by_step(taken, len(ids.digests)):
+            yield
+            for queue in some:
+                remember_dedup_ids(queue, engine, options.dedup_ids, ids.digests, are_new=True)
+        return _without(queues, taken)
 
     def _spread(self, queues: list[Queue], start: int, stop: int) -> list[Queue]:
         """Returns the queues that have not taken the commands."""
@@ -124,7 +162,7 @@ class Fanout:
         command.rejected += offer_to_queues(
             self._engine, self._meta, self._data, head, queues, command.sizes, sum(command.sizes)
         )
-        for queue in queues:
+        for queue in queues if self._is_bulk else ():
             self._intern_newest_runs(queue, command.offset)
 
     def _intern_newest_runs(self, queue: Queue, offset: int) -> None:

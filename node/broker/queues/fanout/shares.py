@@ -44,10 +44,8 @@ _UNLIMITED = 1 << 62
 
 
 def are_shareable(options: MessageOptions) -> bool:
-    """Whether queues need not look at each message with these options, and have all ready at once."""
-    return not (
-        options.delay_ms or options.deliver_at_ms or options.dedup_ids or options.columns or options.named
-    )
+    """Whether queues need not look at each message with these options, but for its id, and have all ready at once."""
+    return not (options.delay_ms or options.deliver_at_ms or options.columns or options.named)
 
 
 class Shares:

@@ -49,7 +49,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     """`Kind.admit` of FIFO and keyed queues."""
     options, settings, now = options or _NO_OPTIONS, queue.settings, engine.now
     ids = options.dedup_ids and options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
-    digests = digests_of(ids) if ids else []
+    digests = digests_for(engine, ids) if ids else []
     runs = without_duplicates(queue, run, digests, now) if ids else [run]
     are_new = runs == [run] if ids else False
     if queue.counts_bytes:
@@ -92,6 +92,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         queue.put_all(runs)
     if ids:
         if rejected:
+            digests = digests[:]  # the queues of a fanout share them
             rejected += _reject_copies_of_rejected(run, digests, rejected)
         remember_dedup_ids(queue, engine, ids, digests, are_new=are_new)
     engine.follow_up(queue)
@@ -155,12 +156,23 @@ def _put_within_limits(queue: Queue, run: Run, follow_up: Callable[[Queue], None
         run = last_part(run, capacity)
 
 
-def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -> list[Run]:
-    """The parts of a run whose x-dedup-ids are new to the queue. The other parts are dropped."""
+def digests_for(engine: Engine, ids: tuple[bytes, ...]) -> list[bytes]:
+    """Of some or all x-dedup-ids of the present command. Do not change them."""
+    pooled = engine.id_pool.current
+    return pooled.digests if pooled is not None and len(pooled.digests) == len(ids) else digests_of(ids)
+
+
+def expire_dedup_ids(queue: Queue, now: int) -> None:
+    """Call this before the queue looks at new ids."""
     if queue.dedup_window.limits is not None:
         queue.dedup_window.expire(now)
     elif queue.settings.dedup_window or queue.settings.dedup_ids_max:
         queue.ensure_dedup_window().follow(queue.settings, now)
+
+
+def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -> list[Run]:
+    """The parts of a run whose x-dedup-ids are new to the queue. The other parts are dropped."""
+    expire_dedup_ids(queue, now)
     is_new = queue.dedup_window.are_new(digests)
     if False not in is_new:
         return [run]
@@ -179,10 +191,12 @@ def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -
 def remember_dedup_ids(
     queue: Queue, engine: Engine, ids: tuple[bytes, ...], digests: list[bytes], *, are_new: bool
 ) -> None:
-    queue.ensure_dedup_window().add(
-        digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new
-    )
-    if queue.dedup_window.limits is not None:
+    window, pooled = queue.ensure_dedup_window(), engine.id_pool.current
+    if pooled is not None and (digests is pooled.digests or len(digests) == len(pooled.digests)):
+        window.add_pooled(engine.id_pool, None if are_new and digests is pooled.digests else digests)
+    else:
+        window.add(digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new)
+    if window.limits is not None:
         engine.id_timers.rearm(queue)
 
 

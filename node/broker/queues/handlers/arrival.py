@@ -1,5 +1,7 @@
 """Offers the run of an enqueue command to queues, one by one, and answers the command."""
 
+from collections.abc import Iterator
+
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.version import RELEASE_1_0
 from node.broker.effects import Overflowed, Refusal, Rejection, disjoint_refusals
@@ -14,6 +16,16 @@ from node.broker.version import Behaviour
 EnqueueHead = tuple[int, int, int, MessageOptions | None]
 """Of a command: its request id, its offset, the number of its messages, and their options."""
 _NO_RUN: Run = (0, 0, 0, 0, 0, 0, PLAIN_TRAITS)
+
+STEP_QUEUES_MAX = 32
+STEP_ARRIVALS_MAX = 512
+"""Most messages times queues of a step in which queues look at each message. A step has at least one queue."""
+
+
+def by_step(queues: list[Queue], count: int) -> Iterator[list[Queue]]:
+    """The queues of each step, for a command with `count` messages."""
+    size = max(min(STEP_ARRIVALS_MAX // count, STEP_QUEUES_MAX), 1)
+    return (queues[at : at + size] for at in range(0, len(queues), size))
 
 
 def offer_to_queues(  # noqa: PLR0917 - the hot path: no object, no keywords

@@ -17,7 +17,7 @@ from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.tracing import decode_trace
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout.enqueue import QUEUES_MIN, Fanout
-from node.broker.queues.handlers.arrival import offer_to_queues, reply_to_enqueue
+from node.broker.queues.handlers.arrival import STEP_ARRIVALS_MAX, offer_to_queues, reply_to_enqueue
 from node.broker.queues.state.queue import Queue
 from node.message import codec
 
@@ -35,7 +35,9 @@ def enqueue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
     if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
         if len(uids) >= QUEUES_MIN and engine.version >= RELEASE_1_1:
-            return Fanout(engine, meta, data, command_offset, options).apply(uids)
+            return Fanout(engine, meta, data, command_offset, options, is_bulk=True).apply(uids)
+        if count * QUEUES_MIN > STEP_ARRIVALS_MAX and _is_long_work(engine, uids, options):
+            return Fanout(engine, meta, data, command_offset, options, is_bulk=False).apply(uids)
     queues: list[Queue] = []
     missing, counts_bytes = 0, False
     for uid in uids:
@@ -56,6 +58,14 @@ def enqueue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
     elif request_id:
         engine.effects.reply(meta, request_id, 0)
     return None
+
+
+def _is_long_work(engine: Engine, uids: tuple[int, ...], options: MessageOptions | None) -> bool:
+    """Whether one of a few queues may look at each message, in a group whose rules `Fanout` follows."""
+    for uid in uids:
+        if uid in engine.queues and (options is not None or not engine.queues[uid].skips_admission):
+            return engine.version >= RELEASE_1_1
+    return False
 
 
 def trace(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:

@@ -21,7 +21,8 @@ class Footprint(NamedTuple):
     @classmethod
     def of(cls, queue: Queue) -> "Footprint":
         count_queue_memory(queue, sizes := Sizes())
-        return cls(sizes.by_holder.total(), sum(map(len, queue.blocks())), weight_of(queue))
+        state_bytes = sizes.by_holder.total() + queue.dedup_window.pooled_bytes
+        return cls(state_bytes, sum(map(len, queue.blocks())), weight_of(queue))
 
     def memory_needed_bytes(self, *, state_bytes: int, message_bytes: int) -> int:
         """The memory that a replica of the target still needs when it has got so much.

@@ -7,13 +7,14 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint import blocks, consumers, layout, machine_rows, queue_rows
+from node.broker.queues.checkpoint import blocks, consumers, duplicates, layout, machine_rows, queue_rows
 from node.broker.queues.checkpoint.layout import QUEUE_KEY, RUN, RunDecoder
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.legacy import returned
 from node.broker.queues.ordering.rows import PARKED_RUNS_PART
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.digest_log import DigestLog
+from node.broker.queues.state.pooled_log import join_pieces
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, NO_ENTRY, RUN_MEMORY_BYTES, Run
 from node.broker.queues.state.unique_ids import UniqueIds, translated_page
@@ -36,7 +37,7 @@ _BLOCK_SECTIONS: Final = (
 )
 
 Snapshot = dict[bytes, bytes | list[Any]]
-"""Rows by key. Runs that are in no block are lists, which are quick to copy and to compare; see `encode_unpacked`."""
+"""Rows by key. Pooled ids, and runs in no block, are lists: quick to copy and to compare; see `encode_unpacked`."""
 
 
 def export_rows(queue: Queue, version: int) -> Snapshot:
@@ -46,12 +47,15 @@ def export_rows(queue: Queue, version: int) -> Snapshot:
     rows.pop(QUEUE_KEY.pack(b"Q", queue.uid, layout.SEALED), None)
     rows.update({key: chunk[:] for key, chunk in consumers.held_chunks(queue)})
     rows.update(returned.chunks(queue, in_blocks))
+    rows.update(duplicates.unpooled_chunks(queue))
     return rows
 
 
 def encode_unpacked(key: bytes, value: bytes | list[Any]) -> bytes:
     if isinstance(value, bytes):
         return value
+    if has_dedup_ids(key):
+        return join_pieces(value)
     return consumers.encode_held(value) if key[_SECTION_OFFSET] == layout.HELD else layout.encode_runs(value)
 
 

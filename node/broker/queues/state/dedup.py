@@ -1,7 +1,8 @@
 """Deduplication: a queue remembers the last x-dedup-ids. So it stores a message once that is published twice.
 
 By default a queue knows an id until `IDS_MAX` newer ones have come, and some ids a little longer: it evicts them chunk
-by chunk. x-dedup-window and x-dedup-max are exact. It keeps only a digest of each id (ADR 82).
+by chunk. x-dedup-window and x-dedup-max are exact. It keeps only a digest of each id (ADR 82), and
+shares those of a fanout with the other queues (`id_pool.py`).
 """
 
 import struct
@@ -18,11 +19,14 @@ from node.broker.queues.state.digest_log import (
     CHUNK_OVERHEAD_BYTES,
     CHUNK_SHIFT,
     DIGEST_BYTES,
+    ID_BYTES,
     IDS_PER_CHUNK,
     PACKED_CHUNK_PREFIX,
     PREFIX_BYTES,
     DigestLog,
 )
+from node.broker.queues.state.id_pool import FanoutIds, IdPool
+from node.broker.queues.state.pooled_log import PooledLog, has_references
 
 TIMER_STEP_MS: Final = 1000
 """The timers of all queues fire together. They only free memory: a publish does not wait for them."""
@@ -113,6 +117,11 @@ class DedupWindow:
         stamps_bytes = self._stamps_bytes + CHUNK_OVERHEAD_BYTES * len(self.stamps) + self.stamps.__sizeof__()
         return self.log.size_bytes + whole_bytes + stamps_bytes
 
+    @property
+    def pooled_bytes(self) -> int:
+        """What its ids would take more without the pool, as in another shard."""
+        return ID_BYTES * (self.log.end - (self.log.first << CHUNK_SHIFT) - self.log.indexed_count)
+
     def summary(self) -> DedupSummary:
         limits = self.limits or IdLimits()
         oldest_ms = self._arrival_ms(self.start) - limits.ahead_ms if limits.window_ms and self else None
@@ -130,10 +139,36 @@ class DedupWindow:
             or self.log.position_of(each) < self.start
             for each in digests
         ]
+        if type(self.log) is PooledLog:
+            for at in self.log.find_pooled(digests, self.start):
+                are_new[at] = False
         if digests[1:] and len(set(digests)) < len(digests):
             first_at = {each: at for at, each in reversed(list(enumerate(digests)))}
             return [are_new[at] and (not each or first_at[each] == at) for at, each in enumerate(digests)]
         return are_new
+
+    def are_all_new(self, ids: FanoutIds) -> bool:
+        """Like `are_new`. A queue that has all its ids from fanouts need not look at each."""
+        log = self.log
+        if type(log) is PooledLog and not log.own_count:
+            return not (ids.has_repeats or (ids.earlier and log.find_pooled(ids.digests, self.start)))
+        return False not in self.are_new(ids.digests) if log.chunks else not ids.has_repeats
+
+    def add_pooled(self, pool: IdPool, digests: list[bytes] | None = None) -> None:
+        """Like `add`, for the pool's current ids. In `digests`, some may be emptied. None: none is, and all are new."""
+        log, begin, ids = self.log, self.log.end, pool.current
+        assert ids is not None
+        assert self is not NO_DEDUP_WINDOW
+        if type(log) is not PooledLog:
+            log = self.log = PooledLog(log)
+            log.pool = pool
+        if digests is None:
+            log.extend_pooled(ids.references)
+        else:
+            log.extend_pooled(
+                ids.references_to([*map(all, zip(digests, self.are_new(ids.digests), strict=True))])
+            )
+        self._on_added(begin)
 
     def add(self, digests: list[bytes], whole_ids: Sequence[bytes] = (), *, are_new: bool = False) -> None:
         """Remember those that are neither empty nor known. A group at an old version gives their `whole_ids` too."""
@@ -152,9 +187,13 @@ class DedupWindow:
         if whole_ids and limits is None and (self._unhashed_id_chunks or not log.chunks):
             self._keep_unhashed_ids(compress(whole_ids, digests))
         log.extend(digests)
+        self._on_added(begin)
+
+    def _on_added(self, begin: int) -> None:
+        log, limits = self.log, self.limits
         if limits is not None and limits.window_ms and log.end > begin:
             self._record_arrival(begin, limits.clock_ms)
-        if not is_default or log.end - self.start >= IDS_MAX + IDS_PER_CHUNK:
+        if (limits is not None and limits.ids_max) or log.end - self.start >= IDS_MAX + IDS_PER_CHUNK:
             self._evict_excess()
             self.free_chunks(1 + (log.end - begin >> CHUNK_SHIFT))
 
@@ -262,6 +301,7 @@ class DedupWindow:
         """Forget all ids, and return their number."""
         count = len(self)
         if self.log.chunks:
+            self.log.release()
             self._reset_ids()
             self.saved_end_position = -1
             if self.limits is not None:
@@ -283,7 +323,7 @@ class DedupWindow:
         rows = (
             map(bytes, self._unhashed_id_chunks[skipped:])
             if self._unhashed_id_chunks
-            else self.log.chunks[skipped:]
+            else self.log.rows(skipped)
         )
         return enumerate(rows, self.log.first + skipped)
 
@@ -292,7 +332,11 @@ class DedupWindow:
         if not value.startswith(PACKED_CHUNK_PREFIX):
             self._unhashed_id_chunks.append(bytearray(value))
             value = PACKED_CHUNK_PREFIX + b"".join(digests_of(_split_ids(value)))
-        self.log.put_row(number, value)
+        if has_references(value):
+            log = self.log = self.log if type(self.log) is PooledLog else PooledLog(self.log)
+            log.read_row(number, value)
+        else:
+            self.log.put_row(number, value)
         self.start = self.log.first << CHUNK_SHIFT
 
     def mark_saved(self) -> None:

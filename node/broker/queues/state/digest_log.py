@@ -16,6 +16,8 @@ CHUNK_OVERHEAD_BYTES: Final = 64
 
 _DIGEST: Final = struct.Struct(f"{DIGEST_BYTES}s")
 _INDEX_ENTRY_BYTES: Final = PREFIX_BYTES + 2
+ID_BYTES: Final = DIGEST_BYTES + _INDEX_ENTRY_BYTES + 2
+"""In memory. Buckets have spare room, of about two bytes for each entry."""
 _CHUNKS_MAX: Final = 1 << 16
 _IDS_PER_BUCKET: Final = 128
 """On average. Each lookup searches one bucket."""
@@ -48,9 +50,12 @@ class DigestLog:
         self.buckets, self.mask, self._bucket_count, self._chunk_number_suffix = [bytearray()], 0, 1, b""
 
     @property
+    def indexed_count(self) -> int:
+        return self.end - (self.first << CHUNK_SHIFT)
+
+    @property
     def size_bytes(self) -> int:
-        """Buckets have spare room, of about two bytes for each entry."""
-        ids_bytes = (DIGEST_BYTES + _INDEX_ENTRY_BYTES + 2) * (self.end - (self.first << CHUNK_SHIFT))
+        ids_bytes = ID_BYTES * self.indexed_count
         return ids_bytes + CHUNK_OVERHEAD_BYTES * len(self.chunks) + _BUCKET_BYTES * (self._bucket_count - 1)
 
     def position_of(self, digest: bytes) -> int:
@@ -73,6 +78,7 @@ class DigestLog:
         for digest in digests:
             if digest:
                 if not end % IDS_PER_CHUNK:
+                    self.end = end
                     self._begin_chunk()
                 chunks[-1] += digest
                 buckets[(digest[0] | digest[1] << 8) & self.mask] += (
@@ -82,10 +88,13 @@ class DigestLog:
         self.end = end
 
     def _begin_chunk(self) -> None:
-        while self._bucket_count < min(len(self.chunks) * IDS_PER_CHUNK // _IDS_PER_BUCKET, _BUCKETS_MAX):
-            self._split_bucket()
+        self._grow_index()
         self._chunk_number_suffix = ((self.first + len(self.chunks)) % _CHUNKS_MAX).to_bytes(2)
         self.chunks.append(PACKED_CHUNK_PREFIX)
+
+    def _grow_index(self) -> None:
+        for _ in range(self._bucket_count, min(self.indexed_count // _IDS_PER_BUCKET, _BUCKETS_MAX)):
+            self._split_bucket()
 
     def _split_bucket(self) -> None:
         if self._bucket_count > self.mask:
@@ -103,13 +112,31 @@ class DigestLog:
         chunks, buckets, mask = self.chunks, self.buckets, self.mask
         chunk = chunks.pop(0)
         self.first += 1
-        if len(chunks) * IDS_PER_CHUNK <= min(_REINDEXED_IDS_MAX, self._bucket_count * _IDS_PER_BUCKET // 4):
-            self.reset(self.first)  # most buckets are no longer needed
-            for number, each in enumerate(chunks, self.first):
-                self.put_row(number, each)
-            return
-        for low, high in zip(chunk[1::DIGEST_BYTES], chunk[2::DIGEST_BYTES], strict=True):
-            del buckets[(low | high << 8) & mask][:_INDEX_ENTRY_BYTES]
+        if not chunks:
+            self.reset(self.first)
+        elif mask and self.indexed_count <= min(
+            _REINDEXED_IDS_MAX, self._bucket_count * _IDS_PER_BUCKET // 4
+        ):
+            self._reindex()  # most buckets are no longer needed
+        else:
+            for low, high in zip(chunk[1::DIGEST_BYTES], chunk[2::DIGEST_BYTES], strict=True):
+                del buckets[(low | high << 8) & mask][:_INDEX_ENTRY_BYTES]
+
+    def _reindex(self) -> None:
+        self.buckets, self.mask, self._bucket_count = [bytearray()], 0, 1
+        self._grow_index()
+        for number, chunk in enumerate(self.chunks, self.first):
+            suffix = (number % _CHUNKS_MAX).to_bytes(2)
+            for at in range(1, len(chunk), DIGEST_BYTES):
+                self.buckets[(chunk[at] | chunk[at + 1] << 8) & self.mask] += (
+                    chunk[at : at + PREFIX_BYTES] + suffix
+                )
+
+    def release(self) -> None:
+        """Call this before it is thrown away; see `PooledLog`."""
+
+    def rows(self, skipped: int) -> Iterable[bytes]:
+        return self.chunks[skipped:]
 
     def put_row(self, number: int, row: bytes | None) -> None:
         """Follow the rows of another log, as it grows and drops chunks. A row out of turn begins it anew."""
@@ -123,5 +150,9 @@ class DigestLog:
             if number != self.end >> CHUNK_SHIFT or not row.startswith(known):
                 self.reset(number)
                 known = PACKED_CHUNK_PREFIX
-            self.extend([digest for (digest,) in _DIGEST.iter_unpack(row[len(known) :])])
+            self.extend(split_digests(row[len(known) :]))
             self.chunks[-1] = row  # so they share its memory
+
+
+def split_digests(joined: bytes) -> list[bytes]:
+    return [digest for (digest,) in _DIGEST.iter_unpack(joined)]

@@ -6,13 +6,13 @@ from node.broker.queues.commands import MessageOptions
 from node.broker.queues.commands.publishing import records_bytes
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import (
+    digests_for,
     remember_dedup_ids,
     split_by_size,
     split_by_times,
     without_duplicates,
 )
 from node.broker.queues.retention import uneven_extent_bytes_max
-from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -51,7 +51,7 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
         _begin_incarnation(queue, stream, engine)
     if options is not None and options.dedup_ids:
         ids = options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
-        runs = without_duplicates(queue, run, digests := digests_of(ids), now)
+        runs = without_duplicates(queue, run, digests := digests_for(engine, ids), now)
         remember_dedup_ids(queue, engine, ids, digests, are_new=runs == [run])
     dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not None else ()
     if not dues or max(dues) <= now:
