@@ -182,6 +182,8 @@ def _fan_out(rng: random.Random) -> Parts:
         if rng.random() < 0.7:
             parts += commands.attach(0, uid, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     parts += commands.enqueue(1, commands.pack_targets(uids), 1, [bytes(8)]) * rng.randint(1, 3)
+    options = MessageOptions(dedup_ids=(b"%d" % rng.randint(1, 9),))
+    parts += commands.enqueue_with(1, commands.pack_targets(rng.sample(uids, 8)), 1, [bytes(8)], options)
     return (*parts, *commands.settle_many([each for uid in uids for each in (uid, 1, rng.randint(1, 9))]))
 
 

@@ -41,6 +41,7 @@ import node.session.delivery.fanouts
 import node.session.delivery.locator
 import node.session.delivery.read_ahead
 import node.session.flow_control.consumer_lag
+import node.session.publishing.fanout_window
 import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
@@ -123,6 +124,8 @@ FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.publishing.router, "WIDE_PLAN_QUEUES_MIN", (8, 8, 256)),
     (node.session.publishing.router, "CREATIONS_PER_TURN_MAX", (8, 2_048)),
     (node.session.publishing.router, "QUEUES_PER_STEP", (16, 16_384)),
+    (node.session.publishing.route_cache, "COSTLY_RUN_BYTES_MIN", (256, 256, 2_048)),
+    (node.session.publishing.fanout_window, "PIECE_BYTES_MAX", (1, 4_096, 2 << 20)),
 )
 """Small ones make a few dozen queues a wide fanout."""
 

@@ -52,12 +52,15 @@ from node.session.delivery.shared_slices import SharedRecords
 from node.session.delivery.stream_reader import with_offsets
 from node.session.flow_control import charges
 from node.session.flow_control.accounting import EVENT_BYTES, charged_bytes
+from node.session.flow_control.charges import FANOUT
 from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Script, Signal, Task
+from node.session.publishing.fanout_window import FanoutWindow, await_room
 from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
-from node.session.publishing.publish import publish
+from node.session.publishing.publish import FanoutPaused, publish
+from node.session.publishing.publisher import fanout_window_of
 from node.session.publishing.uncached import prefetch_permissions
 from node.session.topology import direct_reply
 from node.session.topology.lookup import auto_delete_record, finish_auto_delete
@@ -76,15 +79,16 @@ class ClientChannel(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
-        "_awaits_move",
         "_confirmed",
         "_deferred_bytes",
         "_holder_eviction_threshold",
         "_is_leaving",
+        "_may_acks_overtake",
         "_on_end",
         "_start",
         "attaching_consumer",
         "consumers",
+        "fanout_window",
         "free_rate",
         "getters",
         "groups",
@@ -141,7 +145,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self._confirmed: Signal | None = None
         self.free_rate: TokenBucket | None = None
         self._deferred_bytes = 0  # bytes of the burst that waits for the topology
-        self._awaits_move = False  # True: only publishes wait, for a queue that moves
+        self._may_acks_overtake = False  # True: only publishes wait, for a queue that moves or for room
+        self.fanout_window: FanoutWindow | None = None
         self._is_leaving = False  # True: the channel ends when nothing is in flight
         self.method: Any = None  # of the running `Request`; None: a publish
 
@@ -485,9 +490,12 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if kind is Publish:
                 # mypy cannot see that `kind` decides the type. isinstance would be slower here.
                 runs, first_seq = event.runs, event.first_seq  # type: ignore[union-attr]
-                done = publish(self, runs, first_seq, self.numbering, self.outcomes)
+                try:
+                    done, is_paused = publish(self, runs, first_seq, self.numbering, self.outcomes), False
+                except FanoutPaused as pause:
+                    done, is_paused = pause.done, True
                 if done < len(runs):
-                    self.run(self._publish_when_current(runs, done, first_seq))
+                    self.run(self._publish_when_current(runs, done, first_seq, is_paused=is_paused))
             elif kind is Settle:
                 self.settle(event)  # type: ignore[arg-type]
             elif kind is Request:
@@ -502,10 +510,12 @@ class ClientChannel(Sequencer[ChannelEvent]):
         except AmqpError as error:
             self.fail(error)
 
-    def _publish_when_current(self, runs: list[PublishedRun], done: int, first_seq: int) -> Script:
+    def _publish_when_current(
+        self, runs: list[PublishedRun], done: int, first_seq: int, *, is_paused: bool = False
+    ) -> Script:
         """Publish all but the first `done` runs of a burst, after a read barrier on the metadata and any move.
 
-        Where a server decides the permissions, its answers come first.
+        Where a server decides the permissions, its answers come first. A fanout that `is_paused` needs only room.
         """
         session, is_current = self.session, False
         while done < len(runs):
@@ -513,22 +523,35 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 first_seq += sum([count for _, count, _ in runs[:done]])
             runs = runs[done:]
             self._deferred_bytes = charged_bytes(runs)
-            if session.grant is None or is_decided(session, partial(prefetch_permissions, session, runs[:1])):
+            if is_paused:
+                yield from fanout_window_of(self).await_answers(self)
+                if not session.context.memory.has_room(FANOUT):
+                    yield from self._let_acks_overtake(await_room(self, session))
+            elif session.grant is None or is_decided(
+                session, partial(prefetch_permissions, session, runs[:1])
+            ):
                 # There is no deadline: a slow cluster is no reason to drop or to return a message.
                 if is_current:
-                    yield from self._await_move()
+                    yield from self._let_acks_overtake(self.wait(session.context.moves.ended))
                 else:
                     session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
                     yield
                 is_current = True
             else:
                 yield from decided(self, session, partial(prefetch_permissions, session, runs))
-            self._deferred_bytes, self._awaits_move = 0, False
-            done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
+            self._deferred_bytes, self._may_acks_overtake = 0, False
+            try:
+                done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
+                is_paused = False
+            except FanoutPaused as pause:
+                done, is_paused = pause.done, True
 
-    def _await_move(self) -> Script:
-        """Acks overtake the publishes that wait, but never a request: release 1.0 moves only a queue that drains."""
-        self._awaits_move = self.transaction is None
+    def _let_acks_overtake(self, wait: Script) -> Script:
+        """Acks overtake the publishes that wait, but never a request.
+
+        They free the memory that a fanout waits for, and release 1.0 moves only a queue that drains.
+        """
+        self._may_acks_overtake = self.transaction is None
         waiting = list(self._waiting)
         self._waiting = ()
         for event in waiting:
@@ -536,13 +559,13 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 self._line().append(event)
             else:
                 self.session.release(EVENT_BYTES)
-        yield from self.wait(self.session.context.moves.ended)
+        yield from wait
 
     def _overtakes(self, event: ChannelEvent) -> bool:
-        if self._awaits_move and type(event) is Settle:
+        if self._may_acks_overtake and type(event) is Settle:
             self.settle(event)
             return True
-        self._awaits_move = self._awaits_move and type(event) is Publish
+        self._may_acks_overtake = self._may_acks_overtake and type(event) is Publish
         return False
 
     def _leave(self, error: AmqpError | None) -> None:
@@ -581,7 +604,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
     def _drop_script(self) -> None:
         super()._drop_script()
-        self._awaits_move = False
+        self._may_acks_overtake = False
 
 
 def places_of(session: ClientSession, holder: Holder, slices: Iterable[Slice]) -> list[int]:

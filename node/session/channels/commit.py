@@ -29,7 +29,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.version import Capability
-from node.errors import PreconditionFailed
+from node.errors import ContentTooLarge, PreconditionFailed
 from node.message.channel_events import Deliveries, Settle
 from node.session.channels.channel import ClientChannel
 from node.session.channels.settle import (
@@ -41,9 +41,11 @@ from node.session.channels.settle import (
     resume_deliveries,
 )
 from node.session.channels.transaction import Transaction
+from node.session.flow_control.charges import FANOUT
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.bundle import Bundle
+from node.session.publishing.fanout_window import PIECE_BYTES_MAX, await_room
 
 SettlesByHolder = dict[Settler, list[Settle]]
 
@@ -103,9 +105,9 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     for count, packed in returned:
         channel.send_returned(count, packed)
     moves, queues = channel.session.context.moves, _QueueUids(bundles, settled)
-    if moves.is_any_moving(queues):
+    if replies.cost_bytes or moves.is_any_moving(queues):
         transaction.settled = dict(settled)
-        yield from _await_moves(channel, replies, queues)
+        yield from _await_admission(channel, replies, queues)
         transaction.settled = {}
     if settled and (settlements := _settlements_by_group(settled, bundles)):
         transaction.settled = dict(
@@ -128,16 +130,25 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         raise PreconditionFailed("partial tx completion")
 
 
-def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _QueueUids) -> Script:
+def _await_admission(channel: ClientChannel, replies: "_Replies", queues: _QueueUids) -> Script:
+    """Wait until no queue moves, and there is room. A commit cannot be cut, so one that costs too much gets 311."""
+    guard, charge = channel.session.context.memory, FANOUT.plus(replies.cost_bytes)
     session, moves = channel.session, channel.session.context.moves
     moves.transactions[replies] = queues.bundles
     session.charge(replies.size_bytes)
     try:
-        while moves.is_any_moving(queues):
-            yield from channel.wait(moves.ended)
+        while (is_moving := moves.is_any_moving(queues)) or (
+            charge.size_bytes and not guard.has_room(charge)
+        ):
+            yield from channel.wait(moves.ended) if is_moving else await_room(channel, session)
     finally:
         session.release(replies.size_bytes)
         del moves.transactions[replies]
+    if charge.size_bytes > PIECE_BYTES_MAX and not guard.can_fit(charge):
+        raise ContentTooLarge(
+            f"the messages of this transaction can take {charge.size_bytes} bytes of memory in their queues, and "
+            "the nodes have no room for that: commit sooner"
+        )
 
 
 def _settlements_by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> dict[int, _Settlements]:
@@ -239,6 +250,7 @@ class _Replies:
     The channel does not wait for them itself, because the bytes stay charged until then, even if it ends.
 
     Attributes:
+        cost_bytes: of the messages with costly plans. Like the bytes, it is charged for each round.
         dependent_request_ids: the requests of this round that get no reply if a delivery was taken back.
         has_failed: queues have refused messages, or `is_taken_back`.
         is_prepared: the first of several rounds has succeeded.
@@ -246,7 +258,7 @@ class _Replies:
     """
 
     __slots__ = (
-        "_channel", "_trace_flags", "awaited", "dependent_request_ids", "has_failed", "is_last",
+        "_channel", "_trace_flags", "awaited", "cost_bytes", "dependent_request_ids", "has_failed", "is_last",
         "is_prepared", "is_taken_back",
         "session", "size_bytes",
     )  # fmt: skip
@@ -255,12 +267,14 @@ class _Replies:
         self._channel = channel
         self.session = channel.session
         self.size_bytes = transaction.size_bytes
-        self.awaited = 0
+        self.awaited = self.cost_bytes = 0
         self.dependent_request_ids: list[int] = []
         self.has_failed = self.is_taken_back = self.is_prepared = False
         self.is_last = True
         self._trace_flags: list[commands.TraceFlag] = []
         for bundle in transaction.bundles:
+            if bundle.plan.is_costly:
+                self.cost_bytes += bundle.cost_bytes
             if bundle.trace_flags:
                 self._trace_flags += bundle.trace_flags.values()
 
@@ -279,6 +293,8 @@ class _Replies:
         if self.awaited == 0:
             self.dependent_request_ids = []
             self.session.release(self.size_bytes)
+            if self.cost_bytes:
+                self.session.context.memory.end(FANOUT.plus(self.cost_bytes))
             if self._trace_flags and (self.is_last or self.has_failed):
                 self.end_trace_flags()
             if self._channel.is_busy:
@@ -299,6 +315,7 @@ class _Replies:
         if self.awaited > 0:
             self.awaited = 0
             self.session.release(self.size_bytes)
+            self.session.context.memory.end(FANOUT.plus(self.cost_bytes))
 
 
 def submit_round(
@@ -338,4 +355,6 @@ def submit_round(
         node.submit(group, tuple(parts))
     if by_group:
         session.charge(replies.size_bytes)
+        if replies.cost_bytes:
+            session.context.memory.begin(FANOUT.plus(replies.cost_bytes))
     return bool(by_group)

@@ -19,6 +19,7 @@ class AlarmPolicy(IntEnum):
     OPTIONAL = auto()  # it ends with its connection, and has a reserve of its own
     GROWTH = auto()  # it is refused
     ELASTIC = auto()  # it waits, and does so before the alarm would begin: see `MemoryGuard.spare`
+    PACED = auto()  # it waits when the room is used up, which is a little after the alarm has begun
 
 
 class Charge(NamedTuple):
@@ -88,6 +89,8 @@ ASSIGNED_RUN: Final = Charge("assigned run", AlarmPolicy.ELASTIC, 1 << 10)
 LINK: Final = Charge("running link", AlarmPolicy.ELASTIC, 64 << 10, is_shared=False)
 LINK_MESSAGES: Final = Charge("message of a link", AlarmPolicy.ELASTIC, COPIES, is_shared=False)
 """One byte of the messages that links hold beyond their budget."""
+FANOUT: Final = Charge("message to so many queues", AlarmPolicy.PACED, 0)
+"""What messages take in the queues of a costly plan: `RoutePlan.cost_bytes`."""
 SMALL_BYTES_MAX: Final = 4 << 10
 """A session or a setting with more than this is large."""
 

@@ -11,11 +11,13 @@ The last part of a reserve is not for a user who holds much of it, so that the c
 What consumers are assigned and what links hold can simply wait. It is elastic: it gets only the room that is spare, so
 it causes no alarm.
 
-Messages in queues are not charged. They are on disk, and back-pressure bounds those on their way.
+Messages are on disk, and back-pressure bounds those on their way. So they are charged only if many queues multiply
+them. Such a charge is paced: it counts for however long its command takes, and then as not measured yet.
 """
 
 from collections import deque
-from collections.abc import Generator, Hashable
+from collections.abc import Generator, Hashable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import islice
 from typing import Any, Final, NamedTuple
@@ -81,6 +83,7 @@ class _Account:
     room: Room = UNMEASURED_ROOM
     nodes: int = 1
     is_low: bool = False
+    is_paced: bool = False
     unmeasured_bytes: int = 0
     # Its share of each tick, newest last.
     _spent_bytes_by_tick: deque[int] = field(default_factory=lambda: deque([0] * UNMEASURED_TICKS))
@@ -92,9 +95,8 @@ class _Account:
     @property
     def is_spent(self) -> bool:
         """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
-        return (
-            not self.is_low and self.unmeasured_bytes * self.nodes * ACCOUNTS_PER_ROOM > self.room.free_bytes
-        )
+        left_bytes = self.room.free_bytes - self.unmeasured_bytes * self.nodes * ACCOUNTS_PER_ROOM
+        return left_bytes <= 0 if self.is_paced else left_bytes < 0 and not self.is_low
 
     @property
     def must_wait(self) -> bool:
@@ -196,6 +198,7 @@ class MemoryGuard:
         self._accounts_by_kind = {
             (each, need): _Account(is_shared=each) for each in (False, True) for need in needs
         }
+        self._accounts_by_kind[True, AlarmPolicy.PACED] = _Account(is_shared=True, is_paced=True)
         self._accounts = list(self._accounts_by_kind.values())
         self._accounts_by_kind |= {
             (each, AlarmPolicy.OPTIONAL): self._accounts_by_kind[each, AlarmPolicy.GROWTH]
@@ -306,6 +309,39 @@ class MemoryGuard:
         for account in self._accounts:
             if account.held.pop(session, None) is not None:
                 account.reserved.remove(session)
+
+    # For paced charges
+
+    def has_room(self, charge: Charge) -> bool:
+        """Whether one may begin. It may overdraw the account, so cut it, or ask `can_fit`."""
+        return not self._account(charge).is_spent
+
+    def can_fit(self, charge: Charge) -> bool:
+        """Whether the room would take it, even from all nodes at once."""
+        account = self._account(charge)
+        return charge.size_bytes * account.nodes <= account.room.free_bytes
+
+    def room_signal(self, charge: Charge) -> Signal:
+        """It resumes scripts in their order, for as long as there is room."""
+        return self._account(charge).measured
+
+    def begin(self, charge: Charge) -> None:
+        """Its command is submitted, and no measurement shows it before `end`."""
+        self._account(charge).unmeasured_bytes += charge.size_bytes
+
+    def end(self, charge: Charge) -> None:
+        if charge.size_bytes:
+            account = self._account(charge)
+            account.unmeasured_bytes -= charge.size_bytes
+            account.spend(charge.size_bytes)
+
+    @contextmanager
+    def in_flight(self, charge: Charge) -> Iterator[None]:
+        self.begin(charge)
+        try:
+            yield
+        finally:
+            self.end(charge)
 
     # For elastic charges
 

@@ -33,6 +33,7 @@ from node.message.field_types import Long, cut_to_shortstr
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
+from node.session.flow_control.charges import FANOUT
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows, window_of
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
 from node.session.interfaces import NodeInterface
@@ -112,6 +113,7 @@ class DeadLetterBatch:
 
     Attributes:
         dropped: the first and the last number of those that were given up, and why.
+        cost_bytes: what they take in the queues of a costly plan. It is a part of `size_bytes`, so windows cut by it.
     """
 
     def __init__(
@@ -124,9 +126,13 @@ class DeadLetterBatch:
         self.is_moved = is_moved
         self.packed: list[bytes] = []
         self.trace_flags: dict[int, commands.TraceFlag] = {}
-        self.size_bytes = 0
+        self.size_bytes = self.cost_bytes = 0
 
     def add(self, packed: bytes, properties_bytes: int) -> None:
+        if self.plan.is_costly:
+            cost_bytes = self.plan.split_bytes if self.packed else self.plan.run_bytes
+            self.cost_bytes += cost_bytes
+            self.size_bytes += cost_bytes
         self.packed.append(packed)
         self.last += 1
         self.size_bytes += len(packed) + (PROPERTIES_WEIGHT - 1) * properties_bytes
@@ -301,7 +307,9 @@ class DeadLetterForwarder:
         return more and is_whole
 
     def _may_begin_batch(self, plan: RoutePlan) -> bool:
-        """If not, `run` waits for the window of its targets."""
+        """If not, `run` waits for the window of its targets, or the next tick asks the memory guard again."""
+        if plan.is_costly and not self._context.memory.has_room(FANOUT):
+            return False
         window = window_of(plan.groups)
         if not plan.groups or self._windows.is_open(window, has_waited=window == self._granted_window):
             return True
@@ -434,7 +442,10 @@ class DeadLetterForwarder:
             )
 
     def _send_batch(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:
-        with self._windows.in_flight(window_of(batch.plan.groups), batch.size_bytes):
+        with (
+            self._windows.in_flight(window_of(batch.plan.groups), batch.size_bytes),
+            self._context.memory.in_flight(FANOUT.plus(batch.cost_bytes)),
+        ):
             return (yield from self._enqueue(batch, low, task))
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:

@@ -91,7 +91,8 @@ class BoundedSender:
         if not plan.groups:
             return
         size_bytes = sum(map(len, records))
-        if not self._admit(size_bytes, is_urgent=is_urgent):
+        cost_bytes = plan.cost_bytes(len(records)) if plan.is_costly else 0
+        if not self._admit(size_bytes + cost_bytes, is_urgent=is_urgent):
             self.drop(len(records))
             return
         for group, targets in zip(plan.groups, plan.targets, strict=True):

@@ -58,6 +58,12 @@ class Bundle:
         self.packed: list[bytes] = []
         self.packed_bytes = 0
 
+    @property
+    def cost_bytes(self) -> int:
+        """Once it is divided; see `RoutePlan.cost_bytes`."""
+        options = self.options or NO_OPTIONS
+        return self.plan.cost_bytes(self.count, has_columns=bool(options.dedup_ids or options.columns))
+
     def command(self, request_id: int, position: int) -> commands.Parts:
         """The enqueue command for the group at this position of the plan, behind its trace flags."""
         target = self.plan.targets[position]

@@ -217,11 +217,11 @@ class Bundler:
         return bundles
 
     def _may_sort_by_queue(self, plan: RoutePlan, count: int, packed_bytes: int) -> bool:
-        """A refusal names positions in a bundle, and only the plan has the options. Inboxes have no record."""
+        """A refusal names positions in a bundle, and only the plan has options and a cost. Inboxes have no record."""
         return (
             len(plan.uids) == len(plan.records) <= QUEUE_COPIES_MAX
             and packed_bytes <= count * COPIED_BYTES_MAX
-            and not plan.may_refuse
+            and not (plan.may_refuse or plan.is_costly)
             and plan.options is None
             and self._publisher.transaction is None
         )

@@ -13,19 +13,36 @@ from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
 from node.session.clients.client_events import firehose_client
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
+from node.session.publishing.fanout_window import piece_messages_max
 from node.session.publishing.named import NamedBundler, NamedPublisher
 from node.session.publishing.numbering import NumberedBundler, Numbering
 from node.session.publishing.outcomes import Outcomes, ReportingBundler
-from node.session.publishing.publisher import Publisher
-from node.session.publishing.route_cache import RoutePlan
+from node.session.publishing.publisher import Publisher, fanout_window_of
+from node.session.publishing.route_cache import CacheEntry, RoutePlan
 from node.session.publishing.sorter import key_class, sort_runs
-from node.session.publishing.uncached import route
+from node.session.publishing.uncached import RoutedPart, route
 
 UnroutablePlans = dict[tuple[Hashable, int], RoutePlan]
 """The plans of a burst that lead nowhere, by key class and flags. No cache has them: each burst needs its barrier."""
 
 
-def publish(
+class FanoutPaused(Exception):
+    """`done` runs are submitted, and the next must `FanoutWindow.wait`. As an exception, it costs others nothing."""
+
+    def __init__(self, done: int) -> None:
+        super().__init__()
+        self.done = done
+
+
+class _NotAdmitted(Exception):
+    """A run must wait, and be cut if it has more than `count_max` messages."""
+
+    def __init__(self, count_max: int) -> None:
+        super().__init__()
+        self.count_max = count_max
+
+
+def publish(  # noqa: C901 - the hot path
     publisher: Publisher,
     runs: list[PublishedRun],
     first_seq: int,
@@ -51,12 +68,13 @@ def publish(
 
     Raises:
         SoftError: 403 or 404 as in `route`, or 406 for a wrong property. All messages before it were submitted.
+        FanoutPaused: then the next of `runs` may have been replaced by its pieces.
     """
     session = publisher.session
     context, plans = session.context, session.plans
-    cached = plans.known(session.node.metadata.routes_version)
+    known, cached = plans.known(session.node.metadata.routes_version), plans.cheap
     if session.vhost in context.firehose.vhosts:
-        cached = {}  # the compiled loop would not tell which run takes which plan
+        known = cached = {}  # the compiled loop would not tell which run takes which plan
     if type(numbering) is NamedPublisher:
         bundler: Bundler = NamedBundler(publisher, first_seq, outcomes, numbering)
     elif outcomes is not None and first_seq:
@@ -76,7 +94,10 @@ def publish(
                 break
             before_bytes = bundler.size_bytes
             try:
-                if not _route_and_add(publisher, runs[done], bundler, unroutable, is_current=is_current):
+                if not (
+                    (plans.has_costly and _add_if_cached(publisher, runs[done], bundler, known))
+                    or _route_and_add(publisher, runs[done], bundler, unroutable, is_current=is_current)
+                ):
                     break
             except SoftError as error:
                 done += _refuse(publisher, runs, done, bundler, error, bundler.size_bytes - before_bytes)
@@ -85,6 +106,9 @@ def publish(
             published += count
             sizes.add(len(packed) / count, count)
             done += 1
+    except _NotAdmitted as pause:
+        _cut(publisher, runs, done, pause.count_max)
+        raise FanoutPaused(done) from None
     except Exception:
         session.release(charged_bytes(runs) - bundler.size_bytes)
         raise
@@ -99,6 +123,53 @@ def publish(
         if context.taps.open:
             context.taps.observe_records(session.vhost, [run[1:] for run in runs[:done] if run[2]])
     return done
+
+
+def _add_if_cached(
+    publisher: Publisher, run: PublishedRun, bundler: Bundler, known: dict[Hashable, CacheEntry]
+) -> bool:
+    """What `sort_runs` does for a plan that is not costly."""
+    args, count, packed = run
+    if args[-1] & SPECIAL_FLAG:
+        return False
+    if (entry := known.get(args) or known.get(key_class(args, publisher.session.plans.indexes))) is None:
+        return False
+    part = RoutedPart(entry.plan, count, packed, len(packed) + RUN_BYTES)
+    _admit(publisher, count, [part], bundler)
+    entry.count += count
+    bundler.add(*part)
+    return True
+
+
+def _admit(publisher: Publisher, count: int, parts: list[RoutedPart], bundler: Bundler) -> None:
+    """Raises `_NotAdmitted` for the parts of a run of `count` messages. A transaction is admitted at its commit."""
+    if publisher.transaction is not None:
+        return
+    cost_bytes, count_max = 0, count
+    for plan, messages, packed, _, options in parts:
+        if plan.is_costly:
+            columns = codec.option_columns([packed], plan.priority_max, for_quorum=plan.has_quorum_priorities)
+            each_bytes = plan.run_bytes if options or parts[1:2] or _may_differ(columns) else plan.split_bytes
+            cost_bytes += max(messages * each_bytes, 0 if plan in bundler.bundles else plan.run_bytes)
+            if each_bytes:
+                count_max = min(count_max, piece_messages_max(each_bytes))
+    if count > count_max or (cost_bytes and not fanout_window_of(publisher).try_admit(cost_bytes)):
+        raise _NotAdmitted(count_max)
+
+
+def _may_differ(columns: tuple[list[int], list[int], object] | None) -> bool:
+    """Whether the messages have priorities or times to live, in which they can differ from their neighbours."""
+    return columns is not None and bool(columns[0] or columns[1])
+
+
+def _cut(publisher: Publisher, runs: list[PublishedRun], at: int, count_max: int) -> None:
+    """Replace a run by pieces with at most so many messages."""
+    args, count, packed = runs[at]
+    if count > count_max:
+        records = codec.split([packed])
+        pieces = [records[start : start + count_max] for start in range(0, count, count_max)]
+        publisher.session.charge(RUN_BYTES * (len(pieces) - 1))
+        runs[at : at + 1] = [(args, len(each), b"".join(each)) for each in pieces]
 
 
 def _route_and_add(
@@ -124,6 +195,10 @@ def _route_and_add(
     parts, error = route(publisher, run, is_current=is_current, identity=identity)
     if error is not None and isinstance(bundler, ReportingBundler):
         raise error  # before any part: `_refuse` takes the run apart
+    for part in parts:
+        if part.plan.is_costly:
+            _admit(publisher, count, parts, bundler)
+            break
     if key is not None and parts and not parts[0].plan.groups:
         unroutable[key, flags] = parts[0].plan
     for part in parts:
@@ -163,8 +238,7 @@ def _refuse(  # noqa: PLR0917 - the state of the loop in `publish`
         raise error
     if count > 1 and args[-1] & SPECIAL_FLAG:
         error.drop_traceback()
-        publisher.session.charge(RUN_BYTES * (count - 1))
-        runs[at : at + 1] = [(args, 1, record) for record in codec.split([packed])]
+        _cut(publisher, runs, at, 1)
         return 0
     _note_refused(publisher, [runs[at]], error)
     runs[at] = bundler.refuse(runs[at], error)

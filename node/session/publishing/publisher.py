@@ -7,6 +7,7 @@ from cluster.token_bucket import TokenBucket
 from node.session.clients.client import ClientSession
 from node.session.monitoring.counters import Traffic
 from node.session.publishing.bundle import Bundle
+from node.session.publishing.fanout_window import FanoutWindow
 
 
 class Transaction(Protocol):
@@ -25,6 +26,7 @@ class Publisher(Protocol):
     in_flight: int
     free_rate: TokenBucket | None
     traffic: Traffic
+    fanout_window: FanoutWindow | None
 
     @property
     def session(self) -> ClientSession:
@@ -50,6 +52,12 @@ class Publisher(Protocol):
 
     def answer_received(self) -> None:
         """One reply that was `in_flight` has come."""
+
+
+def fanout_window_of(publisher: Publisher) -> FanoutWindow:
+    if publisher.fanout_window is None:
+        publisher.fanout_window = FanoutWindow(publisher.session)
+    return publisher.fanout_window
 
 
 class ExplainingPublisher(ABC):

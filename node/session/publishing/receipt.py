@@ -8,7 +8,7 @@ from node.broker.version import Capability
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.pending_requests import Script, Task
 from node.session.publishing.bundle import Bundle
-from node.session.publishing.publisher import ExplainingPublisher, Publisher
+from node.session.publishing.publisher import ExplainingPublisher, Publisher, fanout_window_of
 from node.session.publishing.route_cache import RoutePlan
 
 
@@ -26,7 +26,7 @@ class Receipt:
     """
 
     __slots__ = (
-        "_awaited_replies", "_message_count", "_trace_flags", "bundles", "groups", "only",
+        "_awaited_replies", "_cost_bytes", "_message_count", "_trace_flags", "bundles", "groups", "only",
         "publisher", "ranges", "session",
         "size_bytes",
     )  # fmt: skip
@@ -40,6 +40,7 @@ class Receipt:
         self.bundles: list[Bundle] = []
         self._awaited_replies = len(self.groups)
         self._message_count = 0  # messages that were submitted
+        self._cost_bytes = 0  # of those with costly plans
         self.only = plan.only
         self._trace_flags: list[tuple[int, TraceFlag]] | None = None  # with the positions of their messages
 
@@ -53,6 +54,10 @@ class Receipt:
                 self._trace_flags = [*(self._trace_flags or ()), *bundle.trace_flags.items()]
             if bundle.plan.only != self.only:
                 self.only = 0
+            if bundle.plan.is_costly:
+                self._cost_bytes += bundle.cost_bytes
+        if self._cost_bytes:
+            fanout_window_of(publisher).submitted(self._cost_bytes)
         if session.context.throttles.copies.active:
             session.context.throttles.pace(session, bundles)
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
@@ -92,6 +97,8 @@ class Receipt:
         self._awaited_replies -= 1
         if self._awaited_replies == 0:
             context = self.session.context
+            if self._cost_bytes:
+                fanout_window_of(self.publisher).ended(self._cost_bytes)
             context.pressure.release(self.session, self.size_bytes)
             if not self.ranges:
                 self._finish()
@@ -101,6 +108,8 @@ class Receipt:
                 )
             else:
                 context.requests.run(self._finish_when_leased, owner=self.session)
+            if self._cost_bytes:
+                fanout_window_of(self.publisher).resume()
 
     def _finish_when_leased(self, task: Task) -> Script:
         """The cluster may have been retired, and its successor may lack these messages. Then the client is closed."""
@@ -120,6 +129,8 @@ class Receipt:
         if self._awaited_replies > 0:
             self._awaited_replies = 0
             self.session.release(self.size_bytes)
+            if self._cost_bytes:
+                fanout_window_of(self.publisher).ended(self._cost_bytes)
 
     def _finish(self) -> None:
         try:

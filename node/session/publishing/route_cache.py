@@ -6,7 +6,7 @@ the messages of a burst into bundles.
 """
 
 import struct
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from copy import copy
 from itertools import chain, filterfalse
@@ -14,6 +14,7 @@ from itertools import chain, filterfalse
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.queues.commands.costs import run_bytes, splits_runs
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
 from node.broker.version import Capability
@@ -30,6 +31,8 @@ CACHED_TARGETS_MAX = 262_144
 """The same for the queues of all these plans together, some 15 MB, beside those of the newest plan."""
 WIDE_PLAN_QUEUES_MIN = 256
 """A plan with so many queues is wide: it is worth the work that saves a step for each."""
+COSTLY_RUN_BYTES_MIN = 2048
+"""A plan in whose queues a run can take so much is costly: its messages need admission (`fanout_window.py`)."""
 
 VARIANTS_MAX = 1024
 """Variants of one plan for different BCC keys."""
@@ -55,6 +58,8 @@ class RoutePlan:
         priority_max: the highest priority that one of them distinguishes.
         has_quorum_priorities: one of them has x-quorum-priorities, which `priority_max` leaves out.
         may_sort_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
+        run_bytes, split_bytes: the memory that a run can take in all of them, and in those that split runs.
+        is_costly: see `COSTLY_RUN_BYTES_MIN`.
         options: the BCC keys or the numbers of the messages; None: they have none. `Bundle.divide` adds the others.
     """
 
@@ -65,12 +70,15 @@ class RoutePlan:
         "has_dedup_queue",
         "has_quorum_priorities",
         "id_flags",
+        "is_costly",
         "may_refuse",
         "may_sort_by_priority",
         "only",
         "options",
         "priority_max",
         "records",
+        "run_bytes",
+        "split_bytes",
         "targets",
         "uids",
     )  # fmt: skip
@@ -99,9 +107,15 @@ class RoutePlan:
         self.may_sort_by_priority = 0 < min(priorities, default=0) == self.priority_max
         if self.has_quorum_priorities:
             self.may_sort_by_priority = all(queue.has_quorum_priorities for queue in settings)
+        self.run_bytes, self.split_bytes = _costs_of(records) if settings and not self.only else (0, 0)
+        self.is_costly = self.run_bytes >= COSTLY_RUN_BYTES_MIN
         self._variants_by_options: dict[commands.MessageOptions, RoutePlan] = {}
         self._if_consumed_variant: tuple[RoutePlan, ...] | None = None  # empty: it would not differ
         self.options: commands.MessageOptions | None = None
+
+    def cost_bytes(self, count: int, *, has_columns: bool = False) -> int:
+        """What a command can take in the queues. With columns, its messages have ids or times of their own."""
+        return self.run_bytes + (count - 1) * (self.run_bytes if has_columns else self.split_bytes)
 
     def joined(self, other: "RoutePlan") -> "RoutePlan":
         """The plan for the queues of both, without a step for each. They share no queue, and have no options."""
@@ -112,6 +126,11 @@ class RoutePlan:
         plan.may_refuse, plan.id_flags = self.may_refuse or other.may_refuse, self.id_flags & other.id_flags
         plan.has_dedup_queue = self.has_dedup_queue or other.has_dedup_queue
         plan.has_quorum_priorities = self.has_quorum_priorities or other.has_quorum_priorities
+        plan.run_bytes, plan.split_bytes = (
+            self.run_bytes + other.run_bytes,
+            self.split_bytes + other.split_bytes,
+        )
+        plan.is_costly = plan.run_bytes >= COSTLY_RUN_BYTES_MIN
         plan.priority_max = max(self.priority_max, other.priority_max)
         plan.may_sort_by_priority = self.may_sort_by_priority and (
             not other.records or (other.may_sort_by_priority and self.priority_max == other.priority_max)
@@ -202,6 +221,16 @@ def _distinct_by_arguments(records: Sequence[QueueRecord]) -> Collection[QueueRe
     return {record.effective_arguments: record for record in records}.values()
 
 
+def _costs_of(records: Sequence[QueueRecord]) -> tuple[int, int]:
+    counts = Counter([record.effective_arguments for record in records])
+    all_bytes = split_bytes = 0
+    for record in _distinct_by_arguments(records):
+        size_bytes = counts[record.effective_arguments] * run_bytes(record.settings)
+        all_bytes += size_bytes
+        split_bytes += size_bytes * splits_runs(record.settings)
+    return all_bytes, split_bytes
+
+
 NOWHERE = RoutePlan(())
 """The plan of messages that no queue takes."""
 RETURN_PLAN = RoutePlan(())
@@ -235,6 +264,8 @@ class PlanCache:
     """The plans of one user in one vhost. `account` gets the counts of published messages.
 
     Attributes:
+        cheap: those of the `known` entries whose plans are not costly.
+        has_costly: it has had others.
         indexes: by the encoded name of an exchange. None: its plans are cached by the routing key.
         allows_key: takes an exchange and a key, and caches the answers of the user's topic permissions.
     """
@@ -246,6 +277,8 @@ class PlanCache:
         "_routes_version",
         "_target_count",
         "allows_key",
+        "cheap",
+        "has_costly",
         "indexes",
         "vhost",
     )
@@ -255,6 +288,8 @@ class PlanCache:
         self._count_published = account
         self._routes_version = -1
         self._by_key: dict[Hashable, CacheEntry] = {}
+        self.cheap: dict[Hashable, CacheEntry] = {}
+        self.has_costly = False
         self._by_targets: dict[Hashable, RoutePlan] = {}
         self._target_count = 0
         self.indexes: Indexes = {}
@@ -273,6 +308,7 @@ class PlanCache:
     def clear(self) -> None:
         self.account()
         self._by_key.clear()
+        self.cheap.clear()
         self._by_targets.clear()
         self._target_count = 0
         self.indexes.clear()
@@ -296,10 +332,15 @@ class PlanCache:
         if len(self._by_key) >= PLANS_MAX:
             self.account()
             self._by_key.clear()
-        self._by_key[key] = CacheEntry(exchange, plan)
+            self.cheap.clear()
+        self._by_key[key] = self.cheap[key] = CacheEntry(exchange, plan)
+        if plan.is_costly:
+            del self.cheap[key]
+            self.has_costly = True
 
     def evict(self, key: Hashable) -> None:
         entry = self._by_key.pop(key, None)
+        self.cheap.pop(key, None)
         if entry is not None and entry.count:
             self._count_published(entry.exchange, entry.plan.uids, entry.count)
 

@@ -7,7 +7,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands import Parts
 from node.broker.queues.commands.costs import ShardCosts
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
-from tests.broker.queues.driver import enqueue
+from tests.broker.queues.driver import enqueue, enqueue_with
 
 MANY = range(1 << 16, (COST_IN_FLIGHT_MAX + 1) << 16, 1 << 16)
 OTHER = 0x5555_5555
@@ -41,3 +41,10 @@ def test_what_may_overtake(previous: Parts, between: Parts, last: Parts, is_ahea
         pipeline.accept_applied(batch.seq)
         assert pipeline.applied == applied
     assert not pipeline.has_unbatched
+
+
+def test_messages_with_ids_or_times_of_their_own_count_for_each_queue() -> None:
+    uids, cost = range(1, 41), ShardCosts().cost
+    assert cost(enqueue(uids, 2)) == cost(enqueue_with(uids, 2, ttl_ms=5)) == 40
+    assert cost(enqueue_with(uids, 2, dedup_ids=(b"a", b"b"))) == 80
+    assert cost(enqueue_with(uids, 2, columns=commands.TimeColumns((5, 6)))) == 80

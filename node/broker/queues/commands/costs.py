@@ -1,17 +1,48 @@
 """What the commands of a shard cost, and which may change places; see `CommandCosts`.
 
-A publish to many queues is wide, and costs their number. A narrow publish may overtake acks, and publishes to other
-queues: no protocol orders messages across queues, which may well be in different shards.
+A publish to many queues is wide. It costs their number in work, and that for each message if these have ids or times of
+their own. A narrow publish may overtake acks, and publishes to other queues: no protocol orders messages across queues,
+which may well be in different shards.
+
+Its cost in memory depends on the settings of the queues, and is charged before it is submitted.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from node.broker.queue_arguments import Settings
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind
-from node.broker.queues.commands.publishing import ENQUEUE_HEAD, ENQUEUE_KINDS, UID_BYTES
+from node.broker.queues.commands.publishing import (
+    ENQUEUE_HEAD,
+    ENQUEUE_KINDS,
+    KIND_ENQUEUE,
+    KIND_ENQUEUE_WITH,
+    OPTIONS_LENGTH,
+    OPTIONS_STRUCT,
+    UID_BYTES,
+)
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
 
 WIDE_TARGETS_MIN = 32
 _ACK_KINDS = (CommandKind.SETTLE, CommandKind.SETTLE_MANY)
+
+RUN_BYTES = 32
+"""In each queue of a fanout, which shares the run itself and its x-dedup-id. The following come on top of it."""
+_ORDER_KEY_BYTES = 96
+_FAIR_KEY_BYTES = 512
+_UNIQUE_ID_BYTES = 160
+_DEAD_LETTER_BYTES = 160
+
+
+def run_bytes(settings: Settings) -> int:
+    """The memory that a new run can take in a queue."""
+    key_bytes = _FAIR_KEY_BYTES if settings.is_fair else _ORDER_KEY_BYTES if settings.key_by else 0
+    pushed_out_bytes = _DEAD_LETTER_BYTES * (settings.is_limited and settings.dead_letters)
+    return RUN_BYTES + key_bytes + _UNIQUE_ID_BYTES * settings.is_unique + pushed_out_bytes
+
+
+def splits_runs(settings: Settings) -> bool:
+    """Whether each message can cost the queue as much as a run, even without options of its own."""
+    return bool(settings.key_by) or settings.is_unique or settings.counts_bytes
 
 
 class ShardCosts:
@@ -19,10 +50,13 @@ class ShardCosts:
         self.part_bytes_min = ENQUEUE_HEAD.size + UID_BYTES * WIDE_TARGETS_MIN
 
     def cost(self, parts: Sequence[bytes]) -> int:
-        counts = [
-            ENQUEUE_HEAD.unpack_from(head)[-1] for head in _command_heads(parts) if head[0] in ENQUEUE_KINDS
-        ]
-        return sum([count for count in counts if count >= WIDE_TARGETS_MIN])
+        cost = 0
+        for head in _command_heads(parts):
+            if head[0] in ENQUEUE_KINDS:
+                kind, _, _, messages, queues = ENQUEUE_HEAD.unpack_from(head)
+                if queues >= WIDE_TARGETS_MIN:
+                    cost += queues * (messages if kind != KIND_ENQUEUE and _has_columns(head, queues) else 1)
+        return cost
 
     def overtakers(self, previous: Sequence[bytes], held: Iterable[Sequence[bytes]]) -> Iterator[int]:
         if any(head[0] in ENQUEUE_KINDS for head in _command_heads(previous)) and not _is_publish_with_reply(
@@ -52,6 +86,12 @@ def _command_heads(parts: Sequence[bytes]) -> Iterator[bytes]:
         left -= len(part)
     if left:
         yield b"\xff"
+
+
+def _has_columns(head: bytes, queues: int) -> bool:
+    """Whether a command with options has times or ids for each message."""
+    options_at = ENQUEUE_HEAD.size + UID_BYTES * queues + OPTIONS_LENGTH.size
+    return head[0] != KIND_ENQUEUE_WITH or OPTIONS_STRUCT.unpack_from(head, options_at)[-1] > 0
 
 
 def _is_publish_with_reply(parts: Sequence[bytes]) -> bool:

@@ -2,7 +2,7 @@
 
 from typing import Final, NamedTuple
 
-from node.errors import AmqpError, PreconditionFailed
+from node.errors import AmqpError, ContentTooLarge, PreconditionFailed
 from node.message.channel_events import Request
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
 from node.protocols.amqp10.connection.events import TxnAction, TxnControl
@@ -81,6 +81,8 @@ class CoordinatingLink(LinkChannel):
             except DeliveryTakenBack as failure:
                 if failure.is_partial:
                     raise Amqp10Error(Condition.PRECONDITION_FAILED, failure.text) from None
+                error = Amqp10Error(Condition.ROLLBACK, failure.text)
+            except ContentTooLarge as failure:
                 error = Amqp10Error(Condition.ROLLBACK, failure.text)
             except PreconditionFailed:  # it ends the link: clients take `rejected` for a rollback
                 raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, _PARTIAL_COMMIT_TEXT) from None

@@ -40,6 +40,15 @@ class Run:
         size_bytes = size_of(self.header, payloads)
         return replace(self, payloads=payloads, packet_ids=self.packet_ids[start:end], size_bytes=size_bytes)
 
+    def take_first(self, count: int) -> "Run":
+        """Split off so many messages."""
+        first = self.part(0, count)
+        self.payloads, self.packet_ids = self.payloads[count:], self.packet_ids[count:]
+        self.size_bytes -= first.size_bytes
+        if self.number != UNNUMBERED:
+            self.number += count
+        return first
+
 
 class Batch:
     """Publishes that came together. The client is charged `size_bytes` for those that are not submitted yet.

@@ -40,6 +40,8 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client_events import firehose_client
 from node.session.pending_requests import Script, Signal, Task
 from node.session.publishing.bundler import Bundler
+from node.session.publishing.fanout_window import FanoutWindow, piece_messages_max
+from node.session.publishing.publisher import fanout_window_of
 from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.router import MetadataBehind, QueueMoving, TopicPlans
 
@@ -78,6 +80,7 @@ class Publishing:
         "_persistent_subscriptions",
         "_plans",
         "_watermark",
+        "fanout_window",
         "free_rate",
         "in_flight",
         "is_superseded",
@@ -96,6 +99,7 @@ class Publishing:
         self._persistent_subscriptions = persistent
         self.traffic = session.traffic
         self.in_flight = self.queued_qos2_count = 0
+        self.fanout_window: FanoutWindow | None = None
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a persistent session reaches this node's subscribers through it too.
         self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_persistent)
@@ -388,6 +392,8 @@ class Publishing:
             return self._await_metadata(batch)
         except QueueMoving:
             return session.script.wait(session.context.moves.ended)
+        if plan.is_costly and (waiting := self._try_admit(batch, run, plan, low)):
+            return waiting
         if run.number != UNNUMBERED:
             watermark = self._watermark = self._watermark or LowWatermark({})
             routes = session.node.metadata.routes_version, session.context.topics.version
@@ -412,6 +418,21 @@ class Publishing:
         self._plans.count(header.topic, plan, len(run.payloads))
         self._count_and_trace(header, run.payloads, plan, len(run.payloads), run.size_bytes)
         return None
+
+    def _try_admit(self, batch: Batch, run: Run, plan: RoutePlan, low: int) -> Script | None:
+        """Like `_try_route`, for the cost of a run in the queues of its plan."""
+        each_bytes = plan.run_bytes if run.header.expiry_s >= 0 else plan.split_bytes
+        if each_bytes and len(run.payloads) > (count_max := piece_messages_max(each_bytes)):
+            return self._route_piece(batch, run.take_first(count_max), low)
+        is_open = self._bundler is not None and plan in self._bundler.bundles
+        cost_bytes = max(len(run.payloads) * each_bytes, 0 if is_open else plan.run_bytes)
+        window = fanout_window_of(self)
+        return None if window.try_admit(cost_bytes) else window.wait(self.session.script, self.session)
+
+    def _route_piece(self, batch: Batch, piece: Run, low: int) -> Script:
+        while waiting := self._try_route(batch, piece, low):
+            self._submit()
+            yield from waiting
 
     def _bundle(self, run: Run, plan: RoutePlan, low: int) -> None:
         header = run.header

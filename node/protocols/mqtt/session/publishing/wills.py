@@ -27,6 +27,7 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access.access_control import publish_error, reserved_topic_error
 from node.session.access.token_scopes import Identity
+from node.session.flow_control.charges import FANOUT
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
 from node.session.monitoring.firehose import Client
@@ -122,4 +123,6 @@ def _route(task: Task, service: MqttService, shard: int, will: _Will, low: int) 
         source_low=low,
         source_seq=will.number,
     )
+    if plan.is_costly:  # it does not wait, because it replaces a connection, and others wait behind it
+        service.context.memory.spend(FANOUT.plus(plan.run_bytes))
     return enqueue(task, plan, [packed], options)
