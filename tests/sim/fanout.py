@@ -1,13 +1,15 @@
 """One message for many queues. Most of them take it in bulk, beside others that cannot at the moment."""
 
 import random
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from node.message.field_types import Table
+from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
-from tests.amqp_client import ClientEvent, Received
+from tests.amqp_client import ClientEvent, Confirmed, Received
 from tests.sim.checks.history import Message
-from tests.sim.clients.actors import CHANNEL, Actor, Consumer, Publisher
+from tests.sim.clients.actors import BODY_BYTES, CHANNEL, Actor, Consumer, Publisher
 from tests.sim.part import Part
 
 if TYPE_CHECKING:
@@ -42,7 +44,7 @@ class WideFanout(Part):
     def cast(self) -> list[Actor]:
         run, names = self.run, self._names
         routes = [*[(EXCHANGE, "", names)] * 4, ("", names[0], names[:1])]
-        publishers = [Publisher(run, f"announcer{number}", routes) for number in range(2)]
+        publishers = [Publisher(run, "announcer0", routes), RepeatingPublisher(run, "announcer1", routes)]
         for publisher in publishers:
             publisher.pace_ms *= 2
         return [
@@ -50,6 +52,32 @@ class WideFanout(Part):
             *[Audience(run, f"audience{n}", names[n :: AUDIENCES + 1]) for n in range(AUDIENCES)],
             *[Consumer(run, f"rival-{name}", name) for name in self._rng.sample(names, 2)],
         ]
+
+
+class RepeatingPublisher(Publisher):
+    """Gives most messages an x-dedup-id, and sends some of those twice."""
+
+    def begin(self) -> None:
+        super().begin()
+        self._repeats: set[int] = set()  # by confirm number
+
+    def publish(self) -> None:
+        if self.rng.random() < 0.3:
+            super().publish()
+            return
+        exchange, key, queues = self.rng.choice(self.routes)
+        self.number += 1
+        message = (self.channel, self.number)
+        body = self.run.history.publish(message, queues, self.rng.choice(BODY_BYTES))
+        properties = BasicProperties(headers={"x-dedup-id": f"{self.channel}-{self.number}"})
+        self.sent[self.amqp.publish(CHANNEL, exchange, key, body, properties)] = message
+        if self.rng.random() < 0.3:
+            self._repeats.add(self.amqp.publish(CHANNEL, exchange, key, body, properties))
+
+    def handle(self, event: ClientEvent) -> None:
+        if isinstance(event, Confirmed):
+            event = replace(event, seqs=[seq for seq in event.seqs if seq not in self._repeats])
+        super().handle(event)
 
 
 class Audience(Actor):
