@@ -28,7 +28,7 @@ from tests.protocols.amqp10.session.simulated import request
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stomp.frames import encode as stomp_frame
 from tests.protocols.stream import frames as stream
-from tests.session.client import Client
+from tests.session.client import Client, content
 
 CONNECTED = {"connection", "login"}
 SUBSCRIBED = {"queue", "binding", "consumer"}
@@ -49,6 +49,7 @@ def rows() -> Iterator[Row]:
         _mqtt,
         _stomp,
         _stream,
+        _fanouts,
         _topology,
         _settings,
         _links,
@@ -482,6 +483,37 @@ def _in_stream(request: Callable[[int], bytes], scene: Scene) -> Create:
     peer = Peer(scene, "stream")
     peer.send(stream.login_frames() + stream.create(5, "s"))
     return lambda number: peer.send(request(number))
+
+
+# Fanouts
+
+
+def _fanouts() -> Iterator[Row]:
+    for name, count, arguments in (
+        ("plain", 64, {}),
+        ("unique", 12, {"x-message-deduplication": True}),
+        ("fair", 8, {"x-fair-by": "header:x-dedup-id"}),
+    ):
+        prepare = partial(_fanout, count, arguments)
+        yield Row(f"30 ids for {count} {name} queues", prepare, {"message to so many queues"}, count=6)
+
+
+def _fanout(count: int, arguments: dict[str, Any], scene: Scene) -> Create:
+    client = scene.here.client()
+    for name in map(str, range(count)):
+        declare = m.QueueDeclare(0, name, durable=True, arguments=arguments)
+        scene.call(client, declare, m.QueueBind(0, name, "amq.fanout"))
+
+    def create(number: int) -> None:
+        """In one entry, which is on the disk of a real node, and counts here."""
+        headers = [
+            dict.fromkeys(("x-dedup-id", "x-deduplication-header"), f"{number}.{at}") for at in range(30)
+        ]
+        client.write(
+            b"".join([content(1, "", b"m", exchange="amq.fanout", headers=each) for each in headers])
+        )
+
+    return create
 
 
 # Queues, exchanges and bindings

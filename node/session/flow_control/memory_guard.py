@@ -331,9 +331,8 @@ class MemoryGuard:
 
     def end(self, charge: Charge) -> None:
         if charge.size_bytes:
-            account = self._account(charge)
-            account.unmeasured_bytes -= charge.size_bytes
-            account.spend(charge.size_bytes)
+            self._account(charge).unmeasured_bytes -= charge.size_bytes
+            self.spend(charge)
 
     @contextmanager
     def in_flight(self, charge: Charge) -> Iterator[None]:

@@ -29,7 +29,7 @@ RUN_BYTES = 32
 """In each queue of a fanout, which shares the run itself and its x-dedup-id. The following come on top of it."""
 _ORDER_KEY_BYTES = 96
 _FAIR_KEY_BYTES = 512
-_UNIQUE_ID_BYTES = 160
+_UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
 
 
