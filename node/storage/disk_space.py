@@ -137,7 +137,9 @@ class DiskSpace:
         if self._is_sparse and is_disk_full and transaction != self._punched_at_txn_id:
             self._punched_at_txn_id = transaction
             with suppress(OSError):  # even a hole may need space
-                return sum(self._sparse_file.punch(self._reserve_bytes // RESERVE_SEGMENTS)) > 0
+                return (
+                    sum(self._sparse_file.punch(self._reserve_bytes // RESERVE_SEGMENTS, is_urgent=True)) > 0
+                )
         return False
 
     def _allocate_reserve(self, end: int, target_bytes: int) -> None:

@@ -27,6 +27,7 @@ from node.storage.journal.journal import SEGMENT_BYTES, Journal
 from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.meta_table import JournalProgress, MetaTable
+from node.storage.lmdb.structure import START_WORK_MAX, check_structure
 from node.storage.migration import migrate
 from node.storage.sparse_file import SparseFile
 
@@ -56,6 +57,7 @@ class Environment:
         sync: False only in tests: writes return before they are durable, and a loss of power may damage the file. The
             row `unsynced` of the meta table records this.
         map_bytes: address space to reserve. It is halved until the system grants it.
+        checks_structure: False uses a store with damaged pages until LMDB meets one of them.
 
     Raises:
         DamagedStore: the directory lacks something that it had.
@@ -73,6 +75,7 @@ class Environment:
         map_bytes: int = MAP_BYTES,
         segment_bytes: int = SEGMENT_BYTES,
         is_unclaimed: bool = False,
+        checks_structure: bool = True,
     ) -> None:
         self.path = Path(path)
         self.sync = sync
@@ -84,6 +87,8 @@ class Environment:
                 disable_copy_on_write(self.path)
                 self._crash_marker = CrashMarker(self.path)
                 opened.callback(self._crash_marker.close)
+                if checks_structure:
+                    check_structure(self.path, START_WORK_MAX)
                 self.lmdb, file_bytes = integrity.open_environment(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
@@ -99,14 +104,17 @@ class Environment:
                     journal=self.journal,
                     meta=self.meta,
                 )
-            except (lmdb.Error, OSError) as error:
+            except (StoreError, MemoryError):
+                raise
+            except Exception as error:
                 raise as_store_error(error, self.path) from error
             self._opened: ExitStack | None = opened.pop_all()
 
-    def close(self) -> None:
+    def close(self, *, forgets_crashes: bool = True) -> None:
         """Close the files and release the lock. No transaction may be open."""
         if self._opened is not None:
-            self._crash_marker.clear()
+            if forgets_crashes:
+                self._crash_marker.clear()
             self._opened.close()
             self._opened = None
 
@@ -260,6 +268,12 @@ class Environment:
         elif stored_format in OLDER_FORMATS:
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
+            # The format has no checksum, but no release before this format has counted its groups.
+            if (
+                not (stored_format.isdecimal() and int(stored_format) > FORMAT)
+                and b"groups" in self.meta.plain()
+            ):
+                raise damaged(self.path, f"its table meta is not one of format {stored_format!r}")
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
         if is_unclaimed and self.meta.require(b"groups") == "0":
             self.meta.put({b"cluster": cluster, b"node": node})
@@ -271,6 +285,7 @@ class Environment:
 
     def _load(self, file_bytes: int) -> None:
         """Check that the directory has all that it had. `file_bytes` is how long LMDB's file was."""
+        self.meta.verify()
         self._first_mark = int(self.meta.get(b"first_mark") or 0)
         integrity.check_size(self.path, file_bytes, self._journal_progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
@@ -282,7 +297,9 @@ class Environment:
         try:
             self.meta.put(start)
         except DiskFull:  # see `DiskSpace.punch_free_pages`
-            if not (self.meta.get(b"sparse") and sum(SparseFile(self.path, self.lmdb).punch(0))):
+            if not (
+                self.meta.get(b"sparse") and sum(SparseFile(self.path, self.lmdb).punch(0, is_urgent=True))
+            ):
                 raise
             self.meta.put(start)
         self.uuid = self.meta.require(b"uuid")

@@ -12,6 +12,8 @@ from node.storage.allocation import UNRESERVED_BYTES, available_bytes
 
 LMDB_CORRUPTION_ERRORS = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
 """LMDB raises these if a page has changed."""
+_REFUSALS = (errno.EIO, errno.EFBIG, errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOMEM, errno.EMFILE)
+"""Errors of the system that LMDB passes on."""
 
 
 class StoreError(Exception):
@@ -24,6 +26,10 @@ class UnknownVersion(StoreError):
 
 class DiskFull(StoreError):
     """The disk, a quota or LMDB's map has no space for a write. What was durable before is unharmed."""
+
+
+class UnexplainedError(StoreError):
+    """Neither the system nor a check has named a cause. Damage can cause any error, so the store must be checked."""
 
 
 class DamagedStore(StoreError, StoreDamage):
@@ -104,7 +110,11 @@ def as_store_error(error: Exception, path: Path) -> StoreError:
         failure = DiskFull(f"data directory {path} has reached store_size_bytes_max: {error}")
     elif lmdb_lacks_space(error, path):
         failure = DiskFull(f"disk of data directory {path} is full (ENOSPC): {error}")
-    else:
+    elif isinstance(error, OSError | MemoryError) or any(
+        os.strerror(each) in str(error) for each in _REFUSALS
+    ):
         failure = StoreError(f"data directory {path} could not be written: {type(error).__name__}: {error}")
+    else:
+        failure = UnexplainedError(f"the store in {path} has failed with {type(error).__name__}: {error}")
     failure.__cause__ = error
     return failure

@@ -9,10 +9,11 @@ sparse file is therefore the pages that LMDB may take next (lmdb/forecast.py).
 
 import os
 import struct
+import sys
 import threading
 from collections import deque
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +27,9 @@ from node.storage.allocation import (
 )
 from node.storage.lmdb.forecast import Forecast, mark_pages
 from node.storage.lmdb.free_list import FreeList, extents, oldest_needed_txn_id
+from node.storage.lmdb.structure import READ_WORK, START_WORK_MAX, USED, Structure, reading_file
 
+STEP_ROWS_MAX = 1024
 STEP_PAGES_MAX = 2048
 STEP_HOLES_MAX = 128
 """Flushes wait for a step, and page faults for a hole."""
@@ -66,19 +69,23 @@ class SparseFile:
         with open_fd(self._file) as fd:
             punch_hole(fd, offset=int(self._lmdb.info()["map_size"]), length=self._page_bytes)
 
-    def punch(self, kept_bytes: int) -> Iterator[int]:
+    def punch(self, kept_bytes: int, *, is_urgent: bool = False) -> Iterator[int]:
         """Give back all unused space but the next `kept_bytes`. Yields the bytes of each step, and holds no lock then.
 
+        A flipped bit can list a used page as free, so the tables are walked first. If it `is_urgent`, because flushes
+        wait for it, they are walked only as far as at a start.
+
         Raises:
-            OSError; ValueError or struct.error if the list of free pages is damaged.
+            OSError, DamagedStore; ValueError or struct.error if the list of free pages is damaged meanwhile.
         """
+        owners = yield from self._find_owners(START_WORK_MAX if is_urgent else sys.maxsize)
         position, stop = (0, 0), int(self._lmdb.info()["last_txnid"])
         self._refill_at_txn_id = 0
         while position[0] < stop:
             with self._lock, self._lmdb.begin(write=True), open_fd(self._file) as fd:
                 before_bytes, stop = allocated_bytes(self._file), min(stop, oldest_needed_txn_id(self._lmdb))
                 self._renew_forecast(fd, kept_bytes)
-                position = self._punch_some(fd, position, stop)
+                position = self._punch_some(fd, position, stop, owners)
                 if position[0] >= stop:
                     os.ftruncate(fd, os.fstat(fd).st_size)  # frees the reserve behind the end
                     self._unallocated = deque(self._reserved_extents)
@@ -86,7 +93,20 @@ class SparseFile:
                 released_bytes = before_bytes - allocated_bytes(self._file)
             yield released_bytes
 
-    def _punch_some(self, fd: int, start: _Position, stop: int) -> _Position:
+    def _find_owners(self, work_max: int) -> Generator[int, None, bytearray]:
+        """Returns `Structure.owners`. LMDB goes on meanwhile, with the pages that were free before."""
+        with ExitStack() as held:
+            with self._lmdb.begin(write=True):
+                held.enter_context(self._lmdb.begin())
+                structure = Structure(self._directory, *held.enter_context(reading_file(self._directory)))
+            rows = 0
+            for leaf in structure.walk(work_max=work_max):
+                if (rows := rows + READ_WORK + len(leaf.cells)) >= STEP_ROWS_MAX:
+                    rows = 0
+                    yield 0
+        return structure.owners
+
+    def _punch_some(self, fd: int, start: _Position, stop: int, owners: bytearray) -> _Position:
         """The list is read anew, because LMDB may have taken any page since the last step."""
         pages_left, holes_left = STEP_PAGES_MAX, STEP_HOLES_MAX
         for key, pages in FreeList(self._directory, fd).records(start[0]):
@@ -94,7 +114,8 @@ class SparseFile:
                 break
             passed = start[1] if key == start[0] else 0
             part, flags = pages[passed : passed + pages_left], self._reserved_page_flags
-            for extent in extents([page for page in part if page >= len(flags) or not flags[page]]):
+            unused = [page for page in part if page >= len(owners) or owners[page] != USED]
+            for extent in extents([page for page in unused if page >= len(flags) or not flags[page]]):
                 punch_hole(fd, offset=extent.start * self._page_bytes, length=len(extent) * self._page_bytes)
                 if not (holes_left := holes_left - 1):
                     return key, passed + part.index(extent[-1]) + 1

@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+import struct
 from pathlib import Path
 
 import lmdb
@@ -13,6 +14,7 @@ from cluster.interfaces import GroupWrite
 from node.storage import sparse_file
 from node.storage.allocation import allocated_bytes, open_fd
 from node.storage.disk_space import RESERVE_SEGMENTS
+from node.storage.errors import DamagedStore
 from node.storage.lmdb.free_list import FreeList
 from node.storage.lmdb.schema import PIECE_BYTES_MAX
 from node.storage.sparse_file import SparseFile
@@ -174,5 +176,29 @@ def test_a_damaged_list_of_free_pages_is_not_followed(tmp_path: Path, field: str
         else:
             first_cell_at = root_at + int.from_bytes(os.pread(fd, 2, root_at + 16), "little")
             os.pwrite(fd, bytes(2), first_cell_at + 6)
-        with pytest.raises(ValueError, match="damaged"):
+        with pytest.raises(DamagedStore, match="free pages"):
             sum(SparseFile(tmp_path, environment).punch(0))
+
+
+def test_a_used_page_that_is_listed_as_free_is_not_punched(tmp_path: Path) -> None:
+    """Its number is in order and in bounds, and it lies within a value, where no header tells what it is."""
+    file = tmp_path / "data.mdb"
+    with lmdb.open(str(tmp_path), sync=False) as environment, open_fd(file) as fd:
+        with environment.begin():
+            for key, value in (
+                (b"gone", BODY),
+                (b"kept", BODY.upper()),
+                (b"gone", b""),
+                (b"a", b""),
+                (b"b", b""),
+            ):
+                with environment.begin(write=True) as txn:
+                    txn.put(key, value)
+        pages = max([pages for _, pages in FreeList(tmp_path, fd).records()], key=len)
+        used = file.read_bytes().index(BODY.upper()) // 4096 + 3
+        right, wrong = (struct.pack("=2Q", len(pages), first) for first in (pages[-1], used))
+        assert used > pages[-2]
+        os.pwrite(fd, file.read_bytes().replace(right, wrong), 0)
+        with pytest.raises(DamagedStore, match=f"page {used} has another owner"):
+            sum(SparseFile(tmp_path, environment).punch(0))
+        assert BODY.upper() in file.read_bytes()

@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from struct import Struct, unpack_from
 from typing import Any, NamedTuple, Self
@@ -12,14 +13,16 @@ META_BYTES = 256
 
 # mdb.c: MDB_meta, MDB_db, the end of the header of MDB_page, and MDB_node.
 _META = Struct("=4xI16x48s48sQQ")  # data version, list of free pages, main table, last page, transaction
-_TABLE = Struct("=IHH32xQ")
+_TABLE = Struct("=IHH5Q")
 _HEADER_TAIL = Struct("<HI")  # flags; the two bounds of the gap, or the count of overflow pages
 _NODE = Struct("<IHH")  # bytes of the value, flags, bytes of the key; a branch has its child in the first two
 _MAGIC = Struct("=I").pack(0xBEEFC0DE)
-_BRANCH, _LEAF, _OVERFLOW, _KINDS = 1, 2, 4, 0x6F
+_BRANCH, _LEAF, _OVERFLOW, _IS_META, _KINDS = 1, 2, 4, 8, 0x6F
 _HAS_OVERFLOW, _IS_TABLE, INTEGER_KEYS = 1, 2, 8
 _DEPTH_MAX = 32
 _PAGES_MAX = 1 << 40
+_NO_ROOT = (1 << 64) - 1
+_META_TABLES_AT = 24
 
 
 class Layout(NamedTuple):
@@ -36,11 +39,24 @@ class Table(NamedTuple):
     flags: int
     depth: int
     root: int
+    counts: tuple[int, ...]  # branch pages, leaf pages, overflow pages, rows
+
+    @classmethod
+    def decode(cls, record: bytes) -> Self:
+        page_bytes, flags, depth, *counts, root = _TABLE.unpack(record)
+        return cls(page_bytes, flags, depth, root, tuple(counts))
+
+    def encode(self) -> bytes:
+        return _TABLE.pack(self.page_bytes, self.flags, self.depth, *self.counts, self.root)
+
+    def is_plausible(self, flags: int, file_pages: int) -> bool:
+        is_rooted = self.depth <= _DEPTH_MAX and bool(self.depth) == (self.root != _NO_ROOT)
+        return is_rooted and self.flags == flags and sum(self.counts[:-1]) < file_pages
 
     @classmethod
     def find(cls, txn: Any, name: bytes) -> Self:
         """A table that does not exist is empty. LMDB 1.0 stores a name with its terminating zero."""
-        return cls(*_TABLE.unpack(txn.get(name) or txn.get(name + b"\0") or bytes(_TABLE.size)))
+        return cls.decode(txn.get(name) or txn.get(name + b"\0") or bytes(_TABLE.size))
 
 
 class MetaPage(NamedTuple):
@@ -49,6 +65,7 @@ class MetaPage(NamedTuple):
     main: Table
     last_page: int
     txn_id: int
+    is_marked: bool  # as a meta page, in its header
 
     @classmethod
     def decode(cls, head: bytes) -> Self | None:
@@ -57,8 +74,14 @@ class MetaPage(NamedTuple):
         if at < 0 or len(head) < META_BYTES:
             return None
         version, *tables, last_page, txn_id = _META.unpack_from(head, at)
-        free, main = [Table(*_TABLE.unpack(each)) for each in tables]
-        return cls(Layout(version, at), free, main, last_page, txn_id)
+        free, main = map(Table.decode, tables)
+        flags, _ = _HEADER_TAIL.unpack_from(head, max(0, at - _HEADER_TAIL.size))
+        return cls(Layout(version, at), free, main, last_page, txn_id, bool(flags & _IS_META))
+
+    def span_of(self, table: Table, page_offset: int) -> range:
+        """The bytes in the file of `free` or `main`."""
+        start = page_offset + self.layout.header_bytes + _META_TABLES_AT + (table is self.main) * _TABLE.size
+        return range(start, start + _TABLE.size)
 
 
 class Cell(NamedTuple):
@@ -70,6 +93,7 @@ class Cell(NamedTuple):
     page: int | None
     start: int  # within its own page
     end: int  # -1: its flags are unknown
+    is_table: bool = False
 
 
 class PageError(ValueError):
@@ -115,9 +139,17 @@ class Trees:
             return cell.inline
         size = self._layout.header_bytes + cell.size_bytes
         data = self._read_page(cell.page, min(size, 16 * self._page_bytes))
-        self._verify_overflow(cell, self._decode_header(data, cell.page, _OVERFLOW))
+        self._checked_overflow_pages(data, cell)
         rest = self._read(cell.page * self._page_bytes + len(data), size - len(data))
         return data[self._layout.header_bytes :] + rest
+
+    def unchecked_value(self, cell: Cell, bytes_max: int) -> bytes:
+        """Whatever the header of its page says."""
+        if cell.page is None or cell.page >= _PAGES_MAX:
+            return cell.inline
+        return self._read(
+            cell.page * self._page_bytes + self._layout.header_bytes, min(cell.size_bytes, bytes_max)
+        )
 
     def overflow_pages(self, size_bytes: int) -> int:
         return -(-(self._layout.header_bytes + size_bytes) // self._page_bytes)
@@ -132,13 +164,9 @@ class Trees:
         pages, is_leaf = self._read_siblings(numbers), depth == 1
         for number, low, high in zip(numbers, bounds, bounds[1:], strict=False):
             try:
-                cells, gap_end = self._decode_cells(next(pages), number, order, is_leaf=is_leaf)
-                if cells and not is_leaf:  # a branch does not use its first key
-                    cells[0] = cells[0]._replace(key=low)
-                self._verify_cells(number, cells, gap_end, low=low, high=high)
-            except (ValueError, struct.error) as error:
-                is_torn = isinstance(error, struct.error)
-                yield BrokenPage(low, PageError(number, "is torn") if is_torn else error)
+                cells = self._checked_cells(next(pages), number, order, (low, high), is_leaf=is_leaf)
+            except ValueError as error:
+                yield BrokenPage(low, error)
                 continue
             if is_leaf:
                 yield cells
@@ -148,6 +176,23 @@ class Trees:
                 yield from self._walk(
                     [cell.page or 0 for cell in cells], [*keys, high], depth - 1, start, order
                 )
+
+    def _checked_cells(
+        self, page: bytes, number: int, order: int, bounds: tuple[bytes, bytes], *, is_leaf: bool
+    ) -> list[Cell]:
+        try:
+            cells, gap_end = self._decode_cells(page, number, order, is_leaf=is_leaf)
+        except struct.error as error:
+            raise PageError(number, "is torn") from error
+        if cells and not is_leaf:  # a branch does not use its first key
+            cells[0] = cells[0]._replace(key=bounds[0])
+        self._verify_cells(number, cells, gap_end, low=bounds[0], high=bounds[1])
+        return cells
+
+    def _checked_overflow_pages(self, header: bytes, cell: Cell) -> int:
+        count = self._decode_header(header, cell.page or 0, _OVERFLOW)
+        self._verify_overflow(cell, count)
+        return count
 
     def _decode_cells(self, page: bytes, number: int, order: int, *, is_leaf: bool) -> tuple[list[Cell], int]:
         """Also returns where the gap ends that lies between the offsets of the cells and the cells."""
@@ -166,13 +211,28 @@ class Trees:
                 cells.append(Cell(key, size, b"", int.from_bytes(page[at : at + 8], "little"), start, end))
             else:
                 end = at + size if not flags or (flags, size) == (_IS_TABLE, _TABLE.size) else -1
-                cells.append(Cell(key, size, page[at : at + size], None, start, end))
+                cells.append(Cell(key, size, page[at : at + size], None, start, end, flags == _IS_TABLE))
         return cells, base + upper
+
+    def _structural_spans(self, page: bytes) -> Iterator[range]:
+        """The bytes of a damaged page but for its values and its gap, as far as it still tells them."""
+        header = self._layout.header_bytes
+        base = 0 if self._layout == LAYOUTS[0] else header
+        yield range(header)
+        with suppress(struct.error):
+            end = base + _HEADER_TAIL.unpack_from(page, header - _HEADER_TAIL.size)[1] % (1 << 16)
+            starts = [base + each for each in unpack_from(f"<{(end - header) // 2}H", page, header)]
+            yield range(header, end)
+            yield from [range(start, start + _NODE.size) for start in starts]
+            for start in starts:
+                yield range(at := start + _NODE.size, at + _NODE.unpack_from(page, start)[2])
 
     def _decode_header(self, page: bytes, number: int, kind: int) -> int:
         """Returns its last field."""
         flags, last = _HEADER_TAIL.unpack_from(page, self._layout.header_bytes - _HEADER_TAIL.size)
-        if not self._is_of_kind(flags & _KINDS, kind) or int.from_bytes(page[:8], "little") != number:
+        # LMDB 0.9 stores no other flag. It would write to its read-only map if a page were marked as dirty.
+        kinds = flags if self._layout == LAYOUTS[0] else flags & _KINDS
+        if not self._is_of_kind(kinds, kind) or int.from_bytes(page[:8], "little") != number:
             raise PageError(number)
         return int(last)
 

@@ -6,7 +6,7 @@ hide other keys from a search. Values have checksums of their own (schema.py).
 
 import os
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -168,16 +168,23 @@ def _extend_to_page_count(path: Path) -> int:
         return 0
     with file.open("r+b") as stream:
         first, second = read_meta_pages(path, stream.fileno())
-        needed = (1 + max(first.last_page, second.last_page)) * first.free.page_bytes
+        needed = (1 + max(first, second, key=lambda meta: meta.txn_id).last_page) * first.free.page_bytes
         if size < needed:
             stream.truncate(needed)
     return size
 
 
 def read_meta_pages(path: Path, fd: int) -> tuple[MetaPage, MetaPage]:
+    try:
+        return decode_meta_pages(path, lambda offset, length: os.pread(fd, length, offset))
+    except OSError as error:
+        raise unreadable(path / "data.mdb", error) from error
+
+
+def decode_meta_pages(path: Path, read: Callable[[int, int], bytes]) -> tuple[MetaPage, MetaPage]:
     """Read both meta pages. Another version is in both of them; damage makes them differ."""
-    first = _meta_page(path, fd, 0)
-    candidates = ((offset, _meta_page(path, fd, offset)) for offset in _PAGE_SIZES)
+    first = MetaPage.decode(read(0, META_BYTES))
+    candidates = ((offset, MetaPage.decode(read(offset, META_BYTES))) for offset in _PAGE_SIZES)
     offset, second = next((each for each in candidates if each[1] is not None), (0, None))
     if first is None or second is None or first.layout != second.layout:
         raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
@@ -187,13 +194,6 @@ def read_meta_pages(path: Path, fd: int) -> tuple[MetaPage, MetaPage]:
     if first.free.page_bytes != offset:
         raise damaged(path, f"data.mdb has pages of {offset} bytes, and says {first.free.page_bytes}")
     return first, second
-
-
-def _meta_page(path: Path, fd: int, offset: int) -> MetaPage | None:
-    try:
-        return MetaPage.decode(os.pread(fd, META_BYTES, offset))
-    except OSError as error:
-        raise unreadable(path / "data.mdb", error) from error
 
 
 def _is_layout_supported(layout: Layout) -> bool:

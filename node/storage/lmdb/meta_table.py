@@ -47,7 +47,10 @@ class MetaTable:
     def __init__(self, path: Path, environment: Any) -> None:
         self._path = path
         self._lmdb = environment
-        self._table = environment.open_db(b"meta")
+        try:
+            self._table = environment.open_db(b"meta", create=not environment.stat()["entries"])
+        except lmdb.NotFoundError as error:
+            raise damaged(path, "table meta is missing") from error
 
     def format(self) -> str | None:
         """Format of the directory. None: the directory is new."""
@@ -63,8 +66,15 @@ class MetaTable:
             return None
         text = value[_CHECKSUM_BYTES:]
         if value != _with_checksum(name, text):
-            raise damaged(self._path, f"row {name.decode()} of table meta does not match its checksum")
+            raise damaged(
+                self._path, f"row {name.decode(errors='replace')} of table meta does not match its checksum"
+            )
         return str(text, "utf-8")
+
+    def verify(self) -> None:
+        """Raises DamagedStore. A row whose name has changed would otherwise pass for one that was never written."""
+        for name in self.plain().keys() - {FORMAT}:
+            self.get(name)
 
     def require(self, name: bytes) -> str:
         """The text of a row that each directory must have. Raises DamagedStore."""
@@ -85,6 +95,12 @@ class MetaTable:
         for name, text in values.items():
             value = text.encode()
             txn.put(name, value if name == FORMAT else _with_checksum(name, value), db=self._table)
+
+    def forget_file(self) -> None:
+        """The rows were copied into another file, which may be shorter and has no holes."""
+        if stored := self.require(b"journal"):
+            self.put({b"journal": str(JournalProgress.parse(stored)._replace(pages=0, file_bytes=0))})
+        self.put({b"sparse": ""})
 
     def plain(self) -> dict[bytes, str]:
         """All rows of a directory of an earlier format, whose rows have no checksums."""

@@ -45,7 +45,7 @@ class PageReader(Trees):
         """
         last, has_more = None, False
         values: list[range] = []
-        for key, size_bytes, _, page, _, _ in self.rows(table, start):
+        for key, size_bytes, _, page, _, _, _ in self.rows(table, start):
             if key >= stop or (has_more := bytes_max <= 0 and key.endswith(_FIRST_PIECE)):
                 break
             last, bytes_max = key, bytes_max - size_bytes - ROW_OVERHEAD_BYTES
