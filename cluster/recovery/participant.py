@@ -97,7 +97,7 @@ def _force_restart(survivor: Host, restart: GroupRestart, members: Collection[in
         return
     losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
     flags = (_EMPTIED_FLAG if Loss.ALL in losses else 0) | (DATA_LOSS_FLAG if losses else 0)
-    epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | flags
+    epoch = recovery_epoch(roster, restart.term) | flags
     entries = [
         (EntryKind.BATCH, BATCH_HEADER.pack(ORIGIN, epoch, 1) + commands),
         (EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(ORIGIN, epoch)),
@@ -106,6 +106,11 @@ def _force_restart(survivor: Host, restart: GroupRestart, members: Collection[in
         entries.insert(0, (EntryKind.VERSION, version.encode(survivor.upgrade.reached)))
     forced.force(raft, restart.term, members, entries)
     group.touch()
+
+
+def recovery_epoch(roster: Roster, term: int) -> int:
+    """That of `ORIGIN` in a group which restarts in this term, without its flags."""
+    return roster.generation << _GENERATION_SHIFT | term << 1
 
 
 def loss_of(group: Group, roster: Roster) -> Loss:

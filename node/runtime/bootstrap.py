@@ -29,6 +29,7 @@ from node.net.tls.contexts import TlsContexts
 from node.runtime.address_book import advertised_address
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.core_factory import load_checkpoints
+from node.runtime.damage.opening import CHECK_FILE, StoreOpener
 from node.runtime.default_user import FIRST_START_FILE
 from node.runtime.discovery import (
     Discoverer,
@@ -49,7 +50,7 @@ from node.storage.crash_marker import CRASH_FILE
 from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError, describe
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
-from node.storage.errors import DiskFull
+from node.storage.errors import DiskFull, StoreError
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.site_record import end_promotion
@@ -79,6 +80,9 @@ class Bootstrap:
         self._directory = directory
         self._tls = tls
         self._store_directory = config.data / "store"
+        self._opener = StoreOpener(
+            self._store_directory, self._open_environment, cache_bytes_max=config.cache_bytes_max
+        )
         self._restored_start = RestoredStart(config, directory)
         self._restored_start.resume()
         self._directory_history = directory_history_of(directory)
@@ -159,6 +163,10 @@ class Bootstrap:
         self._reached_version = lambda: host.upgrade.reached
         self._newest_boot = host.newest_boot
         return ResyncTask(host.replicas, host.peers, host.repair, self.store, self._cluster_records)
+
+    def request_check(self, error: StoreError) -> bool:
+        """See `StoreOpener.request_check`."""
+        return self._opener.request_check(error, self.local.roster)
 
     def identity(self) -> LocalIdentity:
         config, local = self._config, self.local
@@ -336,10 +344,11 @@ class Bootstrap:
             logger.warning(
                 "%s is used as it is, because it has the file %r", self._store_directory, TRUST_FILE
             )
-            (self._store_directory / CRASH_FILE).unlink(missing_ok=True)
-            trusted = self._open_store().environment
+            for name in (CRASH_FILE, CHECK_FILE):
+                (self._store_directory / name).unlink(missing_ok=True)
+            trusted = self._opener.open(self.local.roster, set_reason, must_stop).environment
             trusted.close_and_drop_journal(trusted.mark + TRUSTED_MARK_GAP)
-        return self._open_store()
+        return self._opener.open(self.local.roster, set_reason, must_stop)
 
     def _adopt_store(self, store: LmdbStore) -> None:
         self.store, self.environment = store, store.environment
@@ -353,9 +362,6 @@ class Bootstrap:
                     f"{self._store_directory} has data of a member: start it with its former name and peers"
                 )
 
-    def _open_store(self) -> LmdbStore:
-        return LmdbStore(self._open_environment(self._store_directory), self._config.cache_bytes_max)
-
     def _open_environment(self, path: Path) -> Environment:
         config = self._config
         return Environment(
@@ -364,6 +370,7 @@ class Bootstrap:
             node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
             is_unclaimed=self._directory_history.member_of is None,
+            checks_structure=not self._directory_history.is_trusted,
         )
 
     async def _apply_discovery(self, result: DiscoveryResult) -> None:

@@ -38,13 +38,8 @@ class CrashMarker:
 
     def __init__(self, path: Path) -> None:
         self._path = path / CRASH_FILE
-        text = self._path.read_text(errors="replace") if self._path.exists() else ""
-        package = Path(__file__).parent
-        crashes = [
-            f"{signal} in {Path(file).name}, line {line}"
-            for signal, file, line in _TRACEBACK_PATTERN.findall(text)
-            if Path(file).is_relative_to(package)
-        ]
+        text = _read_marker(path)
+        crashes = _crashes_in_store(text)
         for found in _BUS_ERROR.finditer(text):
             if (error := _read_error(path, int(found[1]))) is not None:
                 raise unreadable(path / "data.mdb", error)
@@ -75,6 +70,23 @@ class CrashMarker:
         self._file.close()
         if not self._path.stat().st_size:
             self._path.unlink()
+
+
+def has_crashed(path: Path) -> bool:
+    """Whether the code of this package has crashed since the last clean close. A caught SIGBUS has its own check."""
+    return bool(_crashes_in_store(_read_marker(path)))
+
+
+def _read_marker(path: Path) -> str:
+    return (path / CRASH_FILE).read_text(errors="replace") if (path / CRASH_FILE).exists() else ""
+
+
+def _crashes_in_store(text: str) -> list[str]:
+    return [
+        f"{signal} in {Path(file).name}, line {line}"
+        for signal, file, line in _TRACEBACK_PATTERN.findall(text)
+        if Path(file).is_relative_to(Path(__file__).parent)
+    ]
 
 
 def record_bus_error(path: Path, offset: int) -> bool:

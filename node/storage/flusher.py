@@ -14,6 +14,7 @@ from node.storage.environment import Environment
 from node.storage.errors import as_store_error, lmdb_lacks_space
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS
 from node.storage.journal.record import Journaled
+from node.storage.journal.replay import ReplayedRecord
 from node.storage.shrinker import Shrinker
 
 UNFLUSHED_SEGMENTS_MAX = SEGMENTS - 2
@@ -33,10 +34,15 @@ def replay_wal(environment: Environment, *, is_lenient: bool = False) -> None:
     Raises:
         StoreError: the store is damaged, or the disk is full.
     """
+    flush_records(environment, environment.journal.records(is_lenient=is_lenient))
+
+
+def flush_records(environment: Environment, records: Iterable[ReplayedRecord]) -> None:
+    """The part of `replay_wal` after the journal was read."""
     journal = environment.journal
     unflushed = UnflushedDeltas()
     last = journal.sequence
-    for sequence, segment, writes in journal.records(is_lenient=is_lenient):
+    for sequence, segment, writes in records:
         unflushed.add(segment, sequence, writes)
         last = sequence
     writer = DeltaWriter(environment, journal.read)

@@ -26,9 +26,11 @@ from cluster.replication.state_machine import Row
 from cluster.standby.copy import RecoveryPoint
 from cluster.types import Entry
 from node.storage import bulk_load, copy_tables, fsync, restored_store
+from node.storage.bit_flips import correct_structure
 from node.storage.data_directory import STANDBY_COPY
 from node.storage.environment import MAP_BYTES, Environment
 from node.storage.errors import DiskFull, StoreError, as_store_error
+from node.storage.lmdb.structure import BrokenStructure
 
 FOLDER = STANDBY_COPY
 UNREADABLE = f"{FOLDER}.damaged"
@@ -268,8 +270,15 @@ class DiskCopy:
             self._store, self.instant, self.is_sealed = store, instant, is_sealed
 
     def _open(self, path: Path) -> Environment:
+        """A copy with a damaged page is better than none, until the scrubber has it replaced."""
+        cluster, node = self._cluster_and_node
+        try:
+            return Environment(path, cluster=cluster, node=node, map_bytes=self._map_bytes)
+        except BrokenStructure:
+            with suppress(BrokenStructure):
+                correct_structure(path, lambda: None)
         return Environment(
-            path, cluster=self._cluster_and_node[0], node=self._cluster_and_node[1], map_bytes=self._map_bytes
+            path, cluster=cluster, node=node, map_bytes=self._map_bytes, checks_structure=False
         )
 
     def _end_round(self) -> None:

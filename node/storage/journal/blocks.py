@@ -15,7 +15,7 @@ sector is the first one of the record, the last one, or one between them.
 
 import errno
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain, groupby
 from struct import Struct
 from typing import NamedTuple
@@ -76,6 +76,15 @@ class WrittenRecord(NamedTuple):
 def file_bytes(length: int) -> int:
     """How many bytes a record of this length takes on the disk, in whole blocks."""
     return -(-length // DATA_BYTES) * BLOCK_BYTES
+
+
+def file_offset(offset: int) -> int:
+    """Where the file has a byte of what `read` returns."""
+    block, at = divmod(offset, DATA_BYTES)
+    sector, within = divmod(at, SECTOR_BYTES)
+    if within >= SECTOR_BYTES - _WORD.size:
+        at = DATA_BYTES + sector * _WORD.size + within % _WORD.size
+    return block * BLOCK_BYTES + at
 
 
 def slice_parts(parts: Iterable[Buffer], start: int, size: int) -> list[memoryview]:
@@ -222,6 +231,18 @@ class Stamps:
         if valid_end < at:
             raise ValueError(f"the sector at byte {valid_end * SECTOR_BYTES} bears no valid stamp")
         return [_record_from_runs(sequence, own_runs, at) for sequence, own_runs in runs.items()]
+
+    def invalid(self, stamped: bytes, above: int) -> Iterator[tuple[int, bytes]]:
+        """The offset and the bytes of each stamp that is not valid."""
+        last = b""
+        for at in range(SECTOR_BYTES - _WORD.size, len(stamped), SECTOR_BYTES):
+            if (stamp := stamped[at : at + _WORD.size]) == last or self.is_valid(stamp, above):
+                last = stamp
+            else:
+                yield at, stamp
+
+    def is_valid(self, stamp: Buffer, above: int) -> bool:
+        return self._read(_WORD.unpack(stamp)[0], above)[1] is not None
 
     def _read(self, stamp: int, above: int) -> tuple[int, int | None]:
         """The sequence in a stamp, and its sector's place in the record (`_SECTOR_POSITIONS`).

@@ -15,6 +15,7 @@ but any thread may call `read`, `drop_page_cache`, `durable_part` and `blank`.
 """
 
 import errno
+import itertools
 import os
 from collections import deque
 from collections.abc import Sequence
@@ -328,6 +329,22 @@ class Journal:
         records = scan.records(self._known_durable_sequence)
         self.sequence = self.mark = self._flushed_sequence + len(records)
         return records
+
+    def records_until_gap(self) -> list[ReplayedRecord]:
+        """The records before the first that is lost, whatever the stamps say. Their entries may be damaged."""
+        found: dict[int, ReplayedRecord] = {}
+        for segment, size in enumerate(self._file_sizes):
+            data = blocks.read(self._read_fds[segment], 0, size // BLOCK_BYTES)
+            for at in range(0, len(data), DATA_BYTES):
+                if (lengths := record.lengths_at(data, at, self._checksum_seed)) and lengths[
+                    0
+                ] > self._flushed_sequence:
+                    writes = record.decode(data, at, lengths[1], segment, checks_rows=False)
+                    found[lengths[0]] = ReplayedRecord(lengths[0], segment, writes or [])
+        return [
+            found[each]
+            for each in itertools.takewhile(found.__contains__, itertools.count(self._flushed_sequence + 1))
+        ]
 
     def begin(self, sequence: int) -> None:
         """Begin an empty journal after all records were flushed. The next record has the number after `sequence`."""

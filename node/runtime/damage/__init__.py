@@ -1,0 +1,1 @@
+"""What a start does about a store that has failed."""

@@ -1,0 +1,177 @@
+"""Opens a node's store, and checks all of it first if it has failed or crashed a process.
+
+A process restarts for that check only if it has not made one itself, so no error restarts a node again and again.
+"""
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from cluster.repair.decision import Copy, Extent, Situation, Step, decide
+from cluster.roster import Roster
+from node.runtime.damage import sole_copy
+from node.storage import bit_flips, fsync
+from node.storage.crash_marker import has_crashed
+from node.storage.environment import Environment
+from node.storage.errors import (
+    ConfinedDamage,
+    DamagedStore,
+    ReadError,
+    StoreError,
+    UnexplainedError,
+    as_store_error,
+    damaged,
+)
+from node.storage.journal.journal import SEGMENT_BYTES
+from node.storage.lmdb.row_checks import has_entries
+from node.storage.lmdb.structure import BrokenStructure
+from node.storage.log_store import CACHE_BYTES_MAX, LmdbStore
+from node.storage.rebuild import RebuildCancelled
+
+logger = logging.getLogger(__name__)
+
+CHECK_FILE = "check"
+"""In a store: the next start checks all of it."""
+
+
+class StoreOpener:
+    def __init__(
+        self,
+        store: Path,
+        open_environment: Callable[[Path], Environment],
+        *,
+        cache_bytes_max: int = CACHE_BYTES_MAX,
+        segment_bytes: int = SEGMENT_BYTES,
+    ) -> None:
+        self._store = store
+        self._open_environment = open_environment
+        self._cache_bytes_max = cache_bytes_max
+        self._segment_bytes = segment_bytes
+        self._has_checked = self._has_passed = False
+
+    def open(
+        self,
+        roster: Roster,
+        set_reason: Callable[[str], object] = lambda _: None,
+        must_stop: Callable[[], bool] = lambda: False,
+    ) -> LmdbStore:
+        """Raises DamagedStore if only the peers or a backup can help, any other StoreError, or RebuildCancelled."""
+        is_reported = self._has_checked
+
+        def poll() -> None:
+            nonlocal is_reported
+            if must_stop():
+                raise RebuildCancelled
+            if self._has_checked and not is_reported:
+                is_reported = True
+                set_reason("checks its store for damage: keep it running")
+
+        try:
+            return self._open_or_check(roster, poll)
+        except OSError as error:
+            raise as_store_error(error, self._store) from error
+
+    def request_check(self, error: StoreError, roster: Roster) -> bool:
+        """Have the next start check the store, if that may cure an error. Returns whether to restart for it now.
+
+        Raises:
+            StoreError: the store has failed although it has passed a check in this process.
+        """
+        if not _needs_check(error, roster):
+            return False
+        try:
+            fsync.write(self._store / CHECK_FILE, b"")
+        except OSError:
+            return False
+        if self._has_passed:
+            raise StoreError(
+                f"{error}, although the store has passed a check at this start: check the disk and the memory, "
+                "and start again for a new check; if the same error returns, report it as a bug"
+            ) from error
+        if not self._has_checked:
+            logger.warning("%s; this node restarts to check its store", error)
+        return not self._has_checked
+
+    def _open_or_check(self, roster: Roster, poll: bit_flips.Poll) -> LmdbStore:
+        store, file = self._store, self._store / "data.mdb"
+        sole_copy.finish_replacement(store)
+        if not (file.exists() and file.stat().st_size):
+            return self._open()
+        if not ((store / CHECK_FILE).exists() or has_crashed(store)):
+            try:
+                if _is_sole_copy(
+                    roster
+                ):  # before the replay, which would write beside a row whose key has changed
+                    bit_flips.correct_rows(store, poll, is_thorough=False)
+                return self._open()
+            except StoreError as error:
+                if not _needs_check(error, roster):
+                    raise
+                logger.warning("%s; this node checks its store", error)
+        self._has_checked = True
+        with suppress(
+            OSError
+        ):  # the store may open although its check is interrupted, or ends with a refusal
+            fsync.write(store / CHECK_FILE, b"")
+        opened = self._check_sole_copy(roster, poll) if _is_sole_copy(roster) else self._check_replica(poll)
+        fsync.remove(store / CHECK_FILE)
+        self._has_passed = True
+        return opened
+
+    def _check_replica(self, poll: bit_flips.Poll) -> LmdbStore:
+        """Damaged entries are repaired while the node serves, unless they keep the store from opening."""
+        bit_flips.correct_structure(self._store, poll)
+        tables = bit_flips.damaged_tables(self._store, poll)
+        try:
+            if all(map(has_entries, tables)):
+                return self._open()
+        except UnexplainedError as error:
+            if not tables:
+                raise StoreError(
+                    f"{error}, but no page or row is damaged: report this as a bug; "
+                    f"while all other nodes serve, move {self._store} away to have it copied from them"
+                ) from error
+        names = b", ".join(tables).decode(errors="replace")
+        raise damaged(self._store, f"rows of these tables have changed: {names}", ConfinedDamage)
+
+    def _check_sole_copy(self, roster: Roster, poll: bit_flips.Poll) -> LmdbStore:
+        store = self._store
+        try:
+            bit_flips.correct_structure(store, poll)
+            bit_flips.correct_rows(store, poll, is_thorough=True)
+            with _inspecting(self._open_environment(store)) as environment:
+                bit_flips.correct_journal(store, environment.uuid.encode(), environment.mark, poll)
+            with _inspecting(self._open().environment) as environment:
+                sole_copy.check_replayable(environment, poll)
+        except (DamagedStore, UnexplainedError) as damage:
+            if isinstance(damage, ReadError) or (isinstance(damage, BrokenStructure) and damage.is_ambiguous):
+                raise
+            sole_copy.keep_remains(
+                store, damage, roster, self._open_environment, segment_bytes=self._segment_bytes, poll=poll
+            )
+        return self._open()
+
+    def _open(self) -> LmdbStore:
+        return LmdbStore(self._open_environment(self._store), self._cache_bytes_max)
+
+
+@contextmanager
+def _inspecting(environment: Environment) -> Iterator[Environment]:
+    """Earlier crashes still count afterwards, or a store that passes its check could crash for ever."""
+    try:
+        yield environment
+    finally:
+        environment.close(forgets_crashes=False)
+
+
+def _needs_check(error: StoreError, roster: Roster) -> bool:
+    """Peers cure any other damage. What cannot be read may well be intact, so nothing is given up for that."""
+    if isinstance(error, UnexplainedError | BrokenStructure):
+        return True
+    return isinstance(error, DamagedStore) and not isinstance(error, ReadError) and _is_sole_copy(roster)
+
+
+def _is_sole_copy(roster: Roster) -> bool:
+    peers = (Copy.UNKNOWN,) * (len(roster.node_names) - 1)
+    return decide(Situation(extent=Extent.STORE, peers=peers)) is Step.GIVE_UP
