@@ -58,8 +58,9 @@ from node.runtime.housekeeping import Housekeeping
 from node.runtime.links import NODE_TICKS_PER_LINK_TICK, LinkRunner
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
+from node.runtime.memory_wait import wait_for_memory
 from node.runtime.monitor import ClusterMonitor
-from node.runtime.out_of_memory import OomRecovery
+from node.runtime.out_of_memory import OomRecovery, watch_replay
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import SupervisedProcess
 from node.runtime.processes.shares import memory_limit_of
@@ -90,7 +91,7 @@ from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
 from node.system.file_descriptors import clients_max
-from node.system.memory import tune_gc, usage
+from node.system.memory import is_out_of_memory, tune_gc, usage
 from node.system.restart import restart
 
 logger = logging.getLogger(__name__)
@@ -130,6 +131,11 @@ def run(config: Config, reload: Callable[[], Config], orders: Orders | None = No
     finally:
         resources.directory.close()
     return 0
+
+
+def _lacks_memory(error: Exception) -> bool:
+    """A damaged length can make an allocation fail too."""
+    return not isinstance(error, DamagedStore) and is_out_of_memory(error)
 
 
 def _open_ports(config: Config) -> list[OpenPort]:
@@ -175,8 +181,10 @@ class Node:
     async def main(self) -> None:
         try:
             await self._run()
-        except MemoryError as error:  # once the node runs, `_fail` gets it
-            raise StartupError(f"{self._out_of_memory.fail(Text)}: give the node more memory") from error
+        except Exception as error:  # once the node runs, `_fail` gets it
+            if _lacks_memory(error):
+                raise self._on_out_of_memory(Text) from error
+            raise
         finally:
             self._out_of_memory.close()
 
@@ -186,6 +194,9 @@ class Node:
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         self._siblings.start()
+        waiting = BootstrapStatus(self._config, self._siblings)
+        if not await wait_for_memory(self._config, self._resources, self._out_of_memory, waiting, self._stop):
+            return
         resources, standby = self._resources, self._build_standby()
         status = BootstrapStatus(self._config, self._siblings) if standby is None else standby.status
         if not await self._bootstrap.join(status, resources.http, resources.https, self._stop, standby):
@@ -544,7 +555,7 @@ class Node:
         if not self._siblings.is_supervised:
             self._spawn(self._ports.follow_retirement(self._core, self._stop, self._fail))
         self._status.serving = True
-        self._out_of_memory.serve()
+        self._out_of_memory.serve(watch_replay(self._core.host.groups))
         self._links.start()
         self._spawn(record(self._cluster_stats, self._status.update_copied))
         if self._config.guest_warning:
@@ -652,8 +663,8 @@ class Node:
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
-        if isinstance(error, MemoryError) or isinstance(error.__cause__, MemoryError):  # the store wraps it
-            error = StartupError(self._out_of_memory.fail(self._memory_holders.present))
+        if _lacks_memory(error):
+            error = self._on_out_of_memory(self._memory_holders.present)
         if not isinstance(error, DamagedStore):  # `resync` says what follows from that
             logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error
@@ -661,6 +672,14 @@ class Node:
         self._stop.set()
         if self._default_user_task is not None:
             self._default_user_task.cancel()
+
+    def _on_out_of_memory(self, holders: Callable[[], Text]) -> StartupError:
+        """After a failed start, only a new process is sure to have the memory to say so. It is as safe as a crash."""
+        cause = self._out_of_memory.fail(holders)
+        if self._out_of_memory.should_restart and not self._stop.is_set():
+            logger.error("%s", cause)
+            restart()
+        return StartupError(cause)
 
     def _on_memory_limit(self, size_bytes: int) -> None:
         logger.info("the memory limit of node %s is now %d MiB", self._config.name, size_bytes >> 20)

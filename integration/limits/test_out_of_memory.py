@@ -87,3 +87,24 @@ def test_failed_allocation_is_named_in_the_last_line_and_at_the_next_start(
         node.program = usual
         cluster.restart(node)
         assert "ran out of memory" in _alarms(node)["out_of_memory"]
+
+
+@pytest.mark.long
+def test_node_whose_data_do_not_fit_says_so_and_goes_on_with_more_memory(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1, is_relayed=False) as cluster:
+        (node,) = cluster.nodes
+        limit = (_data_bytes(node), resource.RLIM_INFINITY)
+        for number in range(600):
+            node.api(
+                "PUT",
+                f"queues/%2F/q{number}",
+                {"durable": True, "arguments": {"x-note": str(number) * 33_000}},
+            )
+        assert node.stop() == 0
+        node.start()
+        resource.prlimit(node.pid, resource.RLIMIT_DATA, limit)
+        assert wait_for(lambda: "lacks the memory for its data" in node.log(), 60)
+        assert "give it more memory" in _alarms(node)["waiting"]
+        resource.prlimit(node.pid, resource.RLIMIT_DATA, (1 << 30, resource.RLIM_INFINITY))
+        cluster.wait_ready()
+        assert len(node.api("GET", "queues?columns=name")) == 600

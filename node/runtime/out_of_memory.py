@@ -3,6 +3,8 @@
 They are what takes memory again by itself after a start. An operator has the HTTP API meanwhile, and is told what held
 most. They go on when the node has room, after a time that doubles with each relapse.
 
+If the start itself has run out, the next one would do the same. So it first waits for a higher limit, or for that time.
+
 A process that the kernel kills cannot say anything. So each keeps a note in its data directory, which a clean stop
 removes. The next one reads there whether the memory alarm was on, and how often the kernel had killed by then.
 """
@@ -10,24 +12,28 @@ removes. The next one reads there whether the memory alarm was on, and how often
 import contextlib
 import json
 import logging
+import mmap
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from cluster.replication.group import Group
 from node.management.alarms.finding import Finding, Text
 from node.management.alarms.privacy import read_text
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.system.memory import oom_kills
+from node.system.memory import oom_kills, usable_bytes
 
 logger = logging.getLogger(__name__)
 
 MARKER_FILE: Final = "warren.memory"
 MARKER_BYTES: Final = 4096
 """It is overwritten in place, which needs no free space."""
+BALLAST_BYTES: Final = 2 << 20
+"""A start keeps so much of RLIMIT_DATA unused, to have room for its note and its restart if it fails."""
 HOLD_S_MIN: Final = 30
 HOLD_S_MAX: Final = 960
 STABLE_S: Final = 600
@@ -40,31 +46,44 @@ CAUSE_KILLED: Final = "was probably killed by the kernel for its memory"
 
 @dataclass(slots=True, frozen=True)
 class _Marker:
-    """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row."""
+    """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row.
+
+    `start_bytes` is the memory with which the process starts, and 0 once the start has succeeded: the node has replayed
+    its logs, and has been without the memory alarm or has outlived the hold.
+    """
 
     boot: str = ""
     kills: int = 0
     cause: str = ""
     holders: Text = field(default_factory=Text)
     ends: int = 0
+    start_bytes: int = 0
 
 
 class OomRecovery:
-    """Reads the note of the last process, and writes that of this one. `kills` and `clock` are replaced in tests."""
+    """Reads the note of the last process, and writes that of this one. The callables are replaced in tests."""
 
     def __init__(
         self,
         directory: Path,
         *,
         kills: Callable[[], tuple[str, int]] = oom_kills,
+        usable_bytes: Callable[[], int] = usable_bytes,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._marker_path, self._clock = directory / MARKER_FILE, clock
         boot, count = kills()
         last = self._read()
-        cause = last.cause or (CAUSE_KILLED if last.boot == boot and count > last.kills else "")
-        self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0)
+        was_killed = last.boot == boot and count > last.kills
+        cause = last.cause or (CAUSE_KILLED if was_killed else "")
+        self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0, start_bytes=usable_bytes())
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
+        self._usable_bytes = usable_bytes
+        self._has_waited = self._is_written = self._is_viable = False
+        self._ballast = mmap.mmap(-1, BALLAST_BYTES, mmap.MAP_PRIVATE)
+        self._failed_start_bytes = last.start_bytes if was_killed or cause == CAUSE_ALLOCATION_FAILED else 0
+        self._retry_at_s = clock() + self._hold_s
+        self._has_replayed: Callable[[], bool] = lambda: False
         self._hold_until_s: float | None = None  # of the hold
         self._last_crash_text: Text | None = None
         if cause:
@@ -74,9 +93,29 @@ class OomRecovery:
             logger.warning("%s", self._last_crash_text.full)
         self.write()
 
-    def serve(self) -> None:
+    @property
+    def should_restart(self) -> bool:
+        """After `fail`: whether the next process will wait. Without the note or room to wait, it would spin."""
+        return self._has_waited and self._is_written and self._marker.start_bytes > 0
+
+    def reason_to_wait(self) -> str | None:
+        """Why the node does not open its data yet. Anybody may read it, so it names no queue."""
+        if (size_bytes := self._usable_bytes()) != self._marker.start_bytes:
+            self._marker = replace(self._marker, start_bytes=size_bytes)
+            self.write()
+        if size_bytes > self._failed_start_bytes or self._clock() >= self._retry_at_s:
+            self._has_waited = True
+            return None
+        return (
+            f"lacks the memory for its data, because its last start ran out of {self._failed_start_bytes >> 20} MiB: "
+            "give it more memory, and then purge or delete what holds most; "
+            f"it tries again when its limit rises, or after {self._hold_s} s"
+        )
+
+    def serve(self, has_replayed: Callable[[], bool]) -> None:
         """Call this when the node takes clients: the time of the hold counts from then."""
         self._hold_until_s = self._clock() + self._hold_s
+        self._has_replayed = has_replayed
 
     def alarm(self, holders: Callable[[], Text]) -> Finding | None:
         if not self._last_crash_text:
@@ -94,32 +133,41 @@ class OomRecovery:
         )
         if self._last_crash_text and past_s >= 0 and guard.available(LINK):
             self._last_crash_text, self._hold_until_s, past_s = None, self._clock(), 0
+        self._is_viable = holders is None or past_s >= 0
+        if not before.start_bytes:
+            self._ballast.close()
         guard.is_recovering_from_oom = bool(self._last_crash_text)
         if before.cause != CAUSE_ALLOCATION_FAILED:
             ends = 0 if past_s >= STABLE_S and not self._last_crash_text else before.ends
             cause = "" if holders is None else CAUSE_MEMORY_ALARM
-            self._marker = replace(before, cause=cause, holders=holders or Text(), ends=ends)
+            self._marker = replace(
+                before, cause=cause, holders=holders or Text(), ends=ends, start_bytes=self._start_bytes()
+            )
         return self._marker != before
 
     def fail(self, holders: Callable[[], Text]) -> str:
         """An allocation has failed, and the process ends. Returns the cause, for the log."""
-        self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED)
+        self._ballast.close()
+        self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED, start_bytes=self._start_bytes())
         self.write()
         with contextlib.suppress(MemoryError):
             self._marker = replace(self._marker, holders=holders())
             self.write()
         held = f"; most is held by {self._marker.holders.full}" * bool(self._marker.holders.full)
+        if self._marker.start_bytes:
+            return f"out of memory during the start{held}; the next start waits for more"
         return f"out of memory{held}; the next start holds back links and the readers of streams"
 
     def write(self) -> None:
         """It may wait for the disk. A node runs without its note, too."""
-        marker = self._marker
+        marker, self._is_written = self._marker, False
         fields = asdict(marker) | {"holders": marker.holders.full, "subjects": marker.holders.subjects}
         note = json.dumps(fields, ensure_ascii=False).encode(errors="surrogatepass").ljust(MARKER_BYTES)
         with contextlib.suppress(OSError):
             file = os.open(self._marker_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
             try:
                 os.ftruncate(file, os.write(file, note))  # the last one may have been longer
+                self._is_written = True
             finally:
                 os.close(file)
 
@@ -128,10 +176,29 @@ class OomRecovery:
             with contextlib.suppress(OSError):
                 self._marker_path.unlink()
 
+    def _start_bytes(self) -> int:
+        size_bytes = self._marker.start_bytes
+        return 0 if size_bytes and self._is_viable and self._has_replayed() else size_bytes
+
     def _read(self) -> _Marker:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stored = json.loads(self._marker_path.read_bytes())
             kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
             holders = read_text(str(stored["holders"]), stored.get("subjects"))
-            return _Marker(str(stored["boot"]), kills, str(stored["cause"]), holders, ends)
+            return _Marker(
+                str(stored["boot"]),
+                kills,
+                str(stored["cause"]),
+                holders,
+                ends,
+                int(stored.get("start_bytes", 0)),
+            )
         return _Marker()
+
+
+def watch_replay(groups: Mapping[int, Group]) -> Callable[[], bool]:
+    """Returns a check of whether the groups have applied what their logs have now, or what is left of that."""
+    ends = {gid: group.raft.last_index for gid, group in groups.items()}
+    return lambda: all(
+        group.applied >= min(ends.get(gid, 0), group.raft.last_index) for gid, group in groups.items()
+    )

@@ -5,6 +5,7 @@ During the alarm, the node blocks publishers, and the memory guard refuses what 
 
 import contextlib
 import ctypes
+import errno
 import gc
 import os
 import re
@@ -109,6 +110,19 @@ def oom_kills() -> tuple[str, int]:
         if found := re.search(r"^oom_kill (\d+)", Path("/proc/vmstat").read_text(), re.MULTILINE):
             return Path("/proc/sys/kernel/random/boot_id").read_text().strip(), int(found[1])
     return "", 0
+
+
+def is_out_of_memory(error: BaseException | None) -> bool:
+    """Whether an error, or one that it wraps, is that of a failed allocation."""
+    if error is None:
+        return False
+    if isinstance(error, MemoryError) or (isinstance(error, OSError) and error.errno == errno.ENOMEM):
+        return True
+    # Threads and LMDB say the same at the limits of tasks and of the address space.
+    is_likely = str(error).endswith(("can't start new thread", os.strerror(errno.ENOMEM)))
+    if is_likely and 0 < process_limit(resource.RLIMIT_DATA) * ALARM_SHARE < usage().data:
+        return True
+    return is_out_of_memory(error.__cause__)
 
 
 def process_limit(kind: int) -> int:

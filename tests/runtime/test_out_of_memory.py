@@ -1,5 +1,6 @@
 """A node that has run out of memory says so, holds back links and readers, and lets them go when it has room."""
 
+import errno
 import json
 from pathlib import Path
 
@@ -8,6 +9,7 @@ import pytest
 from node.management.alarms.finding import Text, mention
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from node.system.memory import is_out_of_memory
 from tests.management.advice import advice_of
 from tests.node.parts import memory_guard_of
 from tests.session.delivery.stream_clients import offsets, reader, writer
@@ -19,14 +21,18 @@ class Machine:
 
     def __init__(self, directory: Path) -> None:
         self.directory, self.boot, self.kills, self.now_s = directory, "first", 0, 0.0
+        self.usable_bytes, self.has_replayed = 200 << 20, True
         self.start()
 
     def start(self) -> None:
         self.broker = Loopback()
         self.process = OomRecovery(
-            self.directory, kills=lambda: (self.boot, self.kills), clock=lambda: self.now_s
+            self.directory,
+            kills=lambda: (self.boot, self.kills),
+            usable_bytes=lambda: self.usable_bytes,
+            clock=lambda: self.now_s,
         )
-        self.process.serve()
+        self.process.serve(lambda: self.has_replayed)
         self.wait(0)
 
     def wait(self, seconds: float, holders: str | None = None) -> None:
@@ -140,3 +146,58 @@ def test_note_of_an_older_release_is_filtered(machine: Machine) -> None:
     machine.start()
     text = machine.process.alarm(Text).text
     assert "jobs" in text.render(["shop"]) and "jobs" not in text.render(["/"])
+
+
+@pytest.mark.parametrize("is_killed", [False, True])
+def test_start_that_has_run_out_is_not_repeated_until_the_limit_rises(
+    machine: Machine, is_killed: bool
+) -> None:
+    machine.has_replayed = False
+    machine.start()
+    machine.kills += is_killed
+    (machine.start if is_killed else machine.fail)()
+    assert "its last start ran out of 200 MiB" in machine.process.reason_to_wait()
+    machine.usable_bytes = 300 << 20
+    assert machine.process.reason_to_wait() is None
+    machine.fail()
+    machine.wait(HOLD_S_MIN)
+    assert "300 MiB" in machine.process.reason_to_wait()
+    machine.wait(HOLD_S_MIN)
+    assert machine.process.reason_to_wait() is None, "other processes may have freed memory"
+
+
+@pytest.mark.parametrize(
+    ("time_s", "is_killed", "waits"), [(1, True, True), (1, False, False), (HOLD_S_MIN, True, False)]
+)
+def test_start_into_the_alarm_must_outlive_the_hold(
+    machine: Machine, time_s: int, is_killed: bool, waits: bool
+) -> None:
+    machine.has_replayed = False
+    machine.start()
+    machine.has_replayed = True
+    machine.wait(time_s, "the queues")
+    machine.kills += is_killed
+    machine.start()
+    assert bool(machine.process.reason_to_wait()) == waits
+
+
+def test_node_that_has_started_before_does_not_wait(machine: Machine) -> None:
+    machine.fail()
+    assert machine.process.reason_to_wait() is None
+
+
+def test_process_restarts_only_if_the_next_one_will_wait(tmp_path: Path) -> None:
+    def restarts(directory: Path) -> bool:
+        process = OomRecovery(directory)
+        process.reason_to_wait()
+        process.fail(Text)
+        return process.should_restart
+
+    assert [restarts(each) for each in (tmp_path, tmp_path, tmp_path / "missing")] == [True, False, False]
+
+
+@pytest.mark.parametrize("number", [errno.ENOMEM, errno.EIO])
+def test_failed_allocation_is_found_behind_another_error(number: int) -> None:
+    error = ValueError()
+    error.__cause__ = OSError(number, "")
+    assert is_out_of_memory(error) == (number == errno.ENOMEM)
