@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|scrub|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|work_paused|scrub|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -42,6 +42,14 @@ groups:
         annotations:
           summary: "a queue forgets deduplication ids before their window ends"
           description: "The metric warren_queue_dedup_ids_evicted_early_total names the queue. Raise its x-dedup-max, or shorten its x-dedup-window."
+
+      - alert: WarrenWorkIsPaused
+        expr: max by (job) (warren_alarm{job="warren", alarm=~"work_paused"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "a policy or dead letters wait for memory"
+          description: "`warren status` names the queue, and says what to do."
 
       - alert: WarrenScrubNeedsAttention
         expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"scrub"}) > 0

@@ -3,12 +3,15 @@
 `handlers.reconfigure` has the reason. The leader replicates what it has read by the command `backfill`.
 """
 
-from operator import ne
+from collections.abc import Generator
+from typing import Any, NamedTuple
 
 from node.broker.queues import commands
+from node.broker.queues.backfill_cost import StepForecast, growth_bytes, part_count_of
 from node.broker.queues.commands import EntryTraits
+from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.handlers import reconfigure
-from node.control.jobs import Job, JobKind
+from node.control.jobs import Growth, Job, JobKind
 from node.session.pending_requests import Script
 
 ENTRIES_MAX = 16_384
@@ -17,36 +20,71 @@ COMMAND_COST_IN_RUNS = 32
 """A command for one more queue is as much work as so many runs."""
 RESUBMIT_MS = 10_000
 """A command that has had no effect after so long is made again: a former leader's late one may have undone it."""
+FORECAST_CHECKS = 40
+"""After so many checks for room, a paused job reads its step again if messages have come or gone."""
 _SIZES_PER_RUN_COST = 16
+
+
+class _Step(NamedTuple):
+    """What was read of a request, up to the entry `last`. It may add `size_bytes`, and is the work of `run_count`."""
+
+    request: reconfigure.BackfillRequest
+    entry_traits: list[EntryTraits]
+    last: int
+    run_count: int
+    size_bytes: int
 
 
 def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
     """The queue's pending range is a part of the job's key, so the job ends as soon as its command has an effect."""
-    yield from _submit(job, pending[0])
+    uid = pending[0]
+    while refused := _submit(job, uid, (yield from _read(job, uid))):
+        yield from _await_room(job, uid, *refused)
     yield from job.sleep(RESUBMIT_MS)
 
 
-def _submit(job: Job, uid: int) -> Script:
-    request = job.machine.to_backfill(uid, ENTRIES_MAX)
+def _read(job: Job, uid: int) -> Generator[None, Any, _Step]:
+    request, settings = job.machine.to_backfill(uid, ENTRIES_MAX), job.machine.stored_queues()[uid].settings
     job.owed = _tick_budget_share(request.run_count)
+    runs_max, bytes_max = max(reconfigure.BACKFILL_RUNS_MAX, request.run_count), job.allowance_bytes
     entry_traits: list[EntryTraits] = []
-    last, part_count = request.last, 0  # about how many runs the traits can cut the messages into
+    last, run_count, part_count, size_bytes = request.last, 0, 0, 0
     for index, command_offset in request.commands:
-        if (
-            part_count >= max(reconfigure.BACKFILL_RUNS_MAX, request.run_count)
-            and index != entry_traits[-1].index
-        ):
+        if (run_count >= runs_max or size_bytes >= bytes_max) and index != entry_traits[-1].index:
             last = entry_traits[-1].index
             break
         try:
             entry = yield from job.read(index)
         except KeyError:
             continue  # nobody will get these messages
-        entry_traits.append(request.read(entry.data, index, command_offset, entry.ts))
-        part_count += _estimated_run_count(entry_traits[-1])
+        entry_traits.append(traits := request.read(entry.data, index, command_offset, entry.ts))
+        part_count += (parts := part_count_of(traits))
+        run_count += max(parts, len(traits.sizes) // _SIZES_PER_RUN_COST)
+        size_bytes = growth_bytes(settings, parts=part_count, commands=len(entry_traits))
         del entry  # very many jobs may wait for the disk
-    command = commands.backfill(uid, request.revision, last, entry_traits)
-    job.submit(command, _tick_budget_share(max(request.run_count, part_count)))
+    return _Step(request, entry_traits, last, max(request.run_count, run_count), size_bytes)
+
+
+def _submit(job: Job, uid: int, step: _Step) -> tuple[int, StepForecast] | None:
+    """Returns the size and the forecast of a step that is refused. Making one is as much work as the step."""
+    job.owed = _tick_budget_share(step.run_count)
+    if not job.admit(uid, step.size_bytes, Urgency.DEFERRABLE):
+        queue = job.machine.stored_queues()[uid]
+        forecast = StepForecast(queue, step.request, step.entry_traits)
+        if not job.admit(uid, step.size_bytes, forecast.urgency(queue, job.log_time)):
+            return step.size_bytes, forecast
+    job.submit(commands.backfill(uid, step.request.revision, step.last, step.entry_traits), job.owed)
+    return None
+
+
+def _await_room(job: Job, uid: int, size_bytes: int, forecast: StepForecast) -> Script:
+    """It also ends when the forecast may be outdated."""
+    queues = job.machine.stored_queues
+    while not forecast.is_outdated(queues()[uid]):
+        for _ in range(FORECAST_CHECKS):
+            yield from job.defer()
+            if job.has_room(size_bytes, forecast.urgency(queues()[uid], job.log_time)):
+                return
 
 
 def _tick_budget_share(run_count: int) -> float:
@@ -54,14 +92,10 @@ def _tick_budget_share(run_count: int) -> float:
     return (COMMAND_COST_IN_RUNS + run_count) / reconfigure.BACKFILL_RUNS_MAX
 
 
-def _estimated_run_count(traits: EntryTraits) -> int:
-    """Each key or time may make a run of its own, and so does each size that differs from the one before.
-
-    A unique id is about as much work.
-    """
-    sizes = traits.sizes
-    by_size: int = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_RUN_COST)
-    return max(len(traits.keys), len(traits.unique_ids), len(traits.times[0]) if traits.times else 0, by_size)
-
-
-BACKFILL_JOB_KIND = JobKind(lambda machine: machine.backfill_pending.items(), backfill_range)
+BACKFILL_JOB_KIND = JobKind(
+    lambda machine: machine.backfill_pending.items(),
+    backfill_range,
+    Growth(
+        "applying changed settings to the older messages of", "undo the policy, consume or purge the messages"
+    ),
+)

@@ -4,6 +4,9 @@ A job starts when the machine lists its work, and is closed when the machine no 
 One that returns while its work is still listed starts again, after the others, and one that fails does so after a
 backoff. It saves nothing: a new leader begins with what was applied.
 
+Nothing can refuse a command once it is in the log. So a job whose commands make the replicas grow has each admitted
+first (`Job.admit`), and waits while some node lacks the room. The alarm `work_paused` then names its queue.
+
 To add a kind of job, give `LeaderTaskRunner.add` a `JobKind`. Add a case to tests/control/test_leader_tasks.py, which
 checks that the leader is idle again. Work that compares a shard with the metadata is no job, because no machine can
 list it.
@@ -16,11 +19,15 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from cluster.backoff import Backoff
+from cluster.cluster_time import TICK_MS
 from cluster.interfaces import RepairPending
 from cluster.multiraft.directory import GroupDirectory
 from cluster.types import Entry
 from node.broker.queues.commands import Parts
+from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.machine import QueueMachine
+from node.session.flow_control.charges import FANOUT, JOB_BYTE
+from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
@@ -32,17 +39,28 @@ SCAN_STALL_MS: Final = 2_000
 """A scan that has read nothing for so long is left behind by the others."""
 STARTS_PER_STEP_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
+ROOM_CHECKS_PER_TICK_MAX: Final = 32
+"""About so many of the jobs that wait for memory ask again in one tick."""
+
+
+class Growth(NamedTuple):
+    """For the alarm about a job that waits: its `work`, which the queue's name follows, and how to do without it."""
+
+    work: str
+    remedy: str
 
 
 class JobKind(NamedTuple):
     """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them.
 
     `due` is called in each step, so it returns a live view with a fast `in`.
+    `growth` is None only if the commands need no admission here. Say why.
     So many `cached_bytes` of the entries that were read last outlast a step, for jobs that go through the same ones.
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
     script: Callable[["Job", Any], Script]
+    growth: Growth | None
     running_max: int = 1 << 30
     cached_bytes: int = 0
 
@@ -60,6 +78,7 @@ class Jobs:
     """The jobs of one kind on this node. They share a budget of work in each step, so that the node does not pause.
 
     Attributes:
+        refused: the jobs whose last command was not admitted, each with its queue and that command's urgency.
         groups: those that had work in the last step.
         budget: the share of it that is left.
         step_signal: resumes the jobs that have paused.
@@ -67,8 +86,13 @@ class Jobs:
         scan_positions: the key in `cached` that each scan has reached, and when.
     """
 
-    def __init__(self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory) -> None:
+    def __init__(
+        self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory, memory: MemoryGuard
+    ) -> None:
         self._kind = kind
+        self.growth = kind.growth
+        self.memory = memory
+        self.refused: dict[Job, tuple[int, Urgency]] = {}
         self.requests = requests
         self.directory = directory
         self.groups: dict[int, _GroupJobs] = {}
@@ -112,6 +136,16 @@ class Jobs:
         if self.cached and not self.scan_positions:
             self.evict(self._kind.cached_bytes if self.groups else 0)
 
+    def paused_queues(self) -> list[int]:
+        """The uids of those whose jobs lack room, and do not just wait for the next measurement."""
+        memory = self.memory
+        is_short = {
+            Urgency.DEFERRABLE: memory.is_exhausted(JOB_BYTE, is_urgent=False)
+            or memory.is_measured(JOB_BYTE),
+            Urgency.AWAITED: memory.is_exhausted(FANOUT, is_urgent=True),
+        }
+        return [uid for uid, urgency in self.refused.values() if is_short[urgency]]
+
     def cache(self, group: int, entry: Entry) -> None:
         if self.cached:
             self.evict(self._kind.cached_bytes)
@@ -145,6 +179,7 @@ class Jobs:
             finally:
                 del group.running[key]
                 self.scan_positions.pop(job, None)
+                self.refused.pop(job, None)
 
         if not group.waiting:
             group.waiting += [key for key in group.due if key not in group.running]
@@ -167,14 +202,19 @@ class Job(Task):
         held: the share that its command takes of every step, until the job ends.
     """
 
-    __slots__ = ("_jobs", "group", "held", "machine", "owed")
+    __slots__ = ("_is_admitted", "_jobs", "group", "held", "machine", "owed")
 
     def __init__(self, jobs: Jobs, group: int, machine: QueueMachine) -> None:
         super().__init__(jobs.requests)
         self._jobs = jobs
+        self._is_admitted = False
         self.group = group
         self.machine = machine
         self.owed = self.held = 0.0
+
+    @property
+    def log_time(self) -> int:
+        return self._jobs.directory.log_time(self.group)
 
     def pause(self) -> Script:
         """Wait for the next step that has some budget left."""
@@ -214,8 +254,48 @@ class Job(Task):
                 return (yield from self.read(index))
             yield from self.pause()
 
+    @property
+    def allowance_bytes(self) -> int:
+        """Where to cut a command. Without room, all jobs share one reserve for what must go on."""
+        memory, groups = self._jobs.memory, self._jobs.groups.values()
+        count = sum([len(group.due) for group in groups])
+        return max(memory.available(JOB_BYTE) // 2, memory.reserved(JOB_BYTE) // max(count, 1), 1)
+
+    def has_room(self, size_bytes: int, urgency: Urgency) -> bool:
+        memory = self._jobs.memory
+        if urgency is Urgency.DEFERRABLE:
+            return not memory.is_recovering_from_oom and size_bytes <= memory.available(JOB_BYTE)
+        return urgency is Urgency.ALWAYS or memory.has_room(FANOUT)
+
+    def admit(self, uid: int, size_bytes: int, urgency: Urgency) -> bool:
+        """Charge what the next command for a queue adds to each replica. False: it must not be submitted now."""
+        jobs = self._jobs
+        self._is_admitted = self.has_room(size_bytes, urgency)
+        if self._is_admitted:
+            self.withdraw()
+            jobs.memory.spend(
+                FANOUT.plus(size_bytes) if urgency is Urgency.AWAITED else JOB_BYTE.times(size_bytes)
+            )
+        else:
+            jobs.refused[self] = (uid, urgency)
+        return self._is_admitted
+
+    def withdraw(self) -> None:
+        """It no longer waits to submit what was refused."""
+        self._jobs.refused.pop(self, None)
+
+    def defer(self) -> Script:
+        """Like `pause`, but the more jobs are refused, the less often each asks again."""
+        if self in self._jobs.refused and (ticks := len(self._jobs.refused) // ROOM_CHECKS_PER_TICK_MAX):
+            self._jobs.budget -= self.owed
+            self.owed = 0.0
+            yield from self.sleep(ticks * TICK_MS)
+        yield from self.pause()
+
     def submit(self, command: Parts, share: float = 0.0) -> None:
         """`share`: the work that it causes. It stays `held`, or a slow group would apply that of many steps at once."""
+        assert self._is_admitted or self._jobs.growth is None, "growth is admitted before it is in the log"
+        self._is_admitted = False
         self._jobs.directory[self.group].submit(command)
         self._jobs.budget -= share
         self.owed, self.held = 0.0, share

@@ -6,15 +6,16 @@ from functools import partial
 from cluster.multiraft.host import Host
 from cluster.multiraft.idle_mode import IDLE_AFTER_MS
 from node.broker.queues import commands
+from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.machine import QueueMachine
 from node.control.backfill import BACKFILL_JOB_KIND
-from node.control.jobs import Job, JobKind, Jobs
+from node.control.jobs import Growth, Job, JobKind, Jobs
 from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
 from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
-from node.session.forwarding.dead_lettering import DeadLetterForwarder
+from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox
 from node.session.pending_requests import Script
 
 
@@ -23,10 +24,17 @@ def dead_letter_jobs(context: SessionContext) -> JobKind:
 
     def forward(job: Job, uid: int) -> Script:
         trace_flags_of = partial(job.machine.trace_flags_of, uid)
-        forwarder = DeadLetterForwarder(context, windows, job.group, uid, trace_flags_of)
-        return forwarder.run(job, partial(job.machine.dead_letters, uid), job.pause)
+        admit = partial(job.admit, uid, 0, Urgency.AWAITED)  # a batch is charged while it is in flight
+        forwarder = DeadLetterForwarder(context, windows, job.group, uid, trace_flags_of, admit=admit)
 
-    return JobKind(lambda machine: machine.with_dead_letters, forward)
+        def outbox() -> Outbox:
+            job.withdraw()  # the next letters may have other targets
+            return job.machine.dead_letters(uid)
+
+        return forwarder.run(job, outbox, job.defer)
+
+    growth = Growth("forwarding the dead letters of", "consume or purge the queues that get them")
+    return JobKind(lambda machine: machine.with_dead_letters, forward, growth)
 
 
 class LeaderTaskRunner(ControlLoop):
@@ -44,11 +52,11 @@ class LeaderTaskRunner(ControlLoop):
         self._directory = host.directory
         self._queues = queues
         self._reconciler = reconciler
-        self._requests = context.requests
+        self._requests, self._memory = context.requests, context.memory
         self._active_groups, self._changed_groups = host.open.active, changed
         self._timer_due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
         self._backfilling_groups: dict[int, None] = {}  # the groups with a `backfill_pending`
-        self._backfills = Jobs(BACKFILL_JOB_KIND, context.requests, host.directory)
+        self._backfills = Jobs(BACKFILL_JOB_KIND, context.requests, host.directory, context.memory)
         self._jobs: list[Jobs] = []
         # The groups that had tasks when they were last active.
         self._groups_with_tasks: dict[int, QueueMachine] = {}
@@ -57,7 +65,15 @@ class LeaderTaskRunner(ControlLoop):
 
     def add(self, kind: JobKind) -> None:
         """Run its jobs with each turn. While it has work, the machine must say that it `has_leader_tasks`."""
-        self._jobs.append(Jobs(kind, self._requests, self._directory))
+        self._jobs.append(Jobs(kind, self._requests, self._directory, self._memory))
+
+    def paused_jobs(self) -> dict[Growth, list[int]]:
+        """The uids of the queues whose jobs wait for memory, for each kind that has any."""
+        return {
+            jobs.growth: uids
+            for jobs in (self._backfills, *self._jobs)
+            if jobs.refused and jobs.growth and (uids := jobs.paused_queues())
+        }
 
     def on_turn(self) -> None:
         """Run the tasks that applied entries have left."""

@@ -38,4 +38,7 @@ def merge_window(job: Job, uid: int) -> Script:
     yield from job.commit(merge(uid, window[0].start, extent.end, extent.log_index, records))
 
 
-MERGES: Final = JobKind(lambda machine: machine.to_merge, merge_window, IN_FLIGHT_MAX)
+MERGES: Final = JobKind(
+    lambda machine: machine.to_merge, merge_window, growth=None, running_max=IN_FLIGHT_MAX
+)
+"""A merge replaces many runs by one."""

@@ -31,7 +31,10 @@ def will_jobs(service: MqttService) -> JobKind:
     def send(job: Job, _key: None) -> Script:
         return send_wills(job, service, job.group, job.machine.state_of(MqttState).due_wills())
 
-    return JobKind(lambda machine: [None] if machine.state_of(MqttState).due_wills() else [], send)
+    # A will replaces a session's state, and others wait behind it. Its fanout is counted where it is routed.
+    return JobKind(
+        lambda machine: [None] if machine.state_of(MqttState).due_wills() else [], send, growth=None
+    )
 
 
 class MqttLeader(Service):

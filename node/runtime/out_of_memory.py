@@ -1,4 +1,4 @@
-"""The way back up for a node that has run out of memory: it says so, and starts with links and readers held back.
+"""The way back up for a node that has run out of memory: it says so, and holds back links, readers and backfills.
 
 They are what takes memory again by itself after a start. An operator has the HTTP API meanwhile, and is told what held
 most. They go on when the node has room, after a time that doubles with each relapse.
@@ -121,7 +121,7 @@ class OomRecovery:
         if not self._last_crash_text:
             return None
         problem = self._last_crash_text + "; most is now held by " + holders()
-        problem += ". Its links wait, and the readers of streams get one message at a time, "
+        problem += ". Its links and the work of policies wait, and the readers of streams get one message at a time, "
         problem += f"for {self._hold_s} s and until it has room:"
         return Finding(problem, "pause or delete what holds most, or give the node more memory")
 

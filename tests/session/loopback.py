@@ -87,7 +87,9 @@ class Loopback:
         self.frontend = Frontend(SessionOptions(**bounds), self)
         context = context_of(self.frontend)
         no_directory: Any = None
-        self.dead_letter_jobs = Jobs(dead_letter_jobs(context), context.requests, no_directory)
+        self.dead_letter_jobs = Jobs(
+            dead_letter_jobs(context), context.requests, no_directory, context.memory
+        )
         self.clients: dict[int, Client] = {}
         self.faults: list[Fault] = []  # for the log
         self.tokens: dict[str, Identity | str] = {}  # the result of checking them

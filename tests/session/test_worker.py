@@ -96,7 +96,9 @@ def test_job_that_fails_backs_off_and_holds_up_no_other() -> None:
             raise Bug
 
     machine: Any = object()
-    leader = LoneLeader(JobKind(lambda _machine: ["bad", "good"], work, running_max=1), lambda _: machine)
+    leader = LoneLeader(
+        JobKind(lambda _machine: ["bad", "good"], work, None, running_max=1), lambda _: machine
+    )
     for _ in range(40):
         leader.step(machine)
     assert (started.count("bad"), started.count("good")) == (6, 40)

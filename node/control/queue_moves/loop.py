@@ -30,9 +30,7 @@ class QueueMoves(ControlLoop):
         self._metadata = metadata = context.node.metadata
         self._moving, self._faults, self._on_cutover = frontend.moves, context.faults, on_cutover
         self.coordinator = MoveCoordinator(host.directory, metadata, shards, frontend)
-        self.transfers = Transfers(
-            host, metadata, shards, self.coordinator, context.requests, reports=reports
-        )
+        self.transfers = Transfers(host, metadata, shards, self.coordinator, context, reports=reports)
         self.pacing = CopyPacing(host, self.transfers.running, context)
         self._colocator = Colocator(host, metadata, shards, self.coordinator)
         self.policy = MovePolicy(

@@ -28,7 +28,8 @@ from node.control.memory_reports import MemoryReports
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.control.queue_moves.disk_balance import room_for_copy
-from node.session.pending_requests import PendingRequests, Script, Task
+from node.session.context import SessionContext
+from node.session.pending_requests import Script, Task
 
 RUNNING_MAX = 16
 """Queues of one shard that are copied at once, beside those that must switch with them. Each reason has as many, so
@@ -101,7 +102,7 @@ class Transfers:
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
         coordinator: MoveCoordinator,
-        requests: PendingRequests,
+        context: SessionContext,
         *,
         reports: MemoryReports,
     ) -> None:
@@ -115,9 +116,11 @@ class Transfers:
         self._shards = shards
         self._due_plans: dict[QueueMachine, dict[tuple[int, MovePlan], None]] = {}
         self._jobs = Jobs(
-            JobKind(self._due_plans.__getitem__, self._run, cached_bytes=CACHED_BYTES),
-            requests,
+            # `CopyMemory` admits a copy as a whole, and by the room of its target's nodes alone.
+            JobKind(self._due_plans.__getitem__, self._run, growth=None, cached_bytes=CACHED_BYTES),
+            context.requests,
             host.directory,
+            context.memory,
         )
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0

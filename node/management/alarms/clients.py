@@ -41,6 +41,21 @@ def check_partial_messages(context: AlarmContext) -> Iterator[Finding]:
         )
 
 
+def check_paused_jobs(context: AlarmContext) -> Iterator[Finding]:
+    """Name one queue for each kind of job that waits for memory, in the groups that this node leads."""
+    topology = context.view.metadata.topology
+    for (work, remedy), uids in context.view.paused_jobs().items():
+        queue = Text("a deleted queue")
+        if record := topology.queue_by_uid(min(uids)):
+            where = f"queue {record.name!r} of vhost {record.vhost!r}"
+            queue = mention("queue", where, vhost=record.vhost, name=record.name)
+        others = f" and {len(uids) - 1} more" * (len(uids) > 1)
+        yield Finding(
+            f"{work} " + queue + f"{others} is paused, because a node lacks the memory for it:",
+            f"{remedy}, or give the nodes more memory",
+        )
+
+
 def check_internal_errors(context: AlarmContext) -> Iterator[Finding]:
     at_ms, place, count = context.view.last_fault()
     if count and context.now_ms - at_ms < FAULT_ALARM_MS:

@@ -72,6 +72,7 @@ ALARMS: Final = (
     Alarm("damaged_store", Severity.CRITICAL, None),
     Alarm("scrub", Severity.WARNING, None),
     Alarm("memory", Severity.CRITICAL, clients.check_partial_messages, is_fallback=True),
+    Alarm("work_paused", Severity.WARNING, clients.check_paused_jobs),
     Alarm("clock", Severity.CRITICAL, replicas.check_clock),
     Alarm("time", Severity.INFO, replicas.check_log_times),
     Alarm("move_stuck", Severity.WARNING, members.check_moves),

@@ -42,6 +42,7 @@ class NodeView:
         self.exit_counts: Final[Mapping[tuple[Exit, bool, bool], int]] = core.exit_counts.counts
         self.evicted_names: Final[Mapping[RememberedState, int]] = core.loops.name_eviction.evicted
         self.given_up_moves: Final[Sequence[tuple[int, MovePlan, str]]] = core.loops.moves.transfers.given_up
+        self.paused_jobs: Final = core.loops.leader_tasks.paused_jobs
         self.now_ms: Final = core.now_ms
         self.cluster_ms: Final = core.cluster_ms
         self.log_time: Final = core.host.directory.log_time

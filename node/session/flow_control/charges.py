@@ -19,6 +19,7 @@ class AlarmPolicy(IntEnum):
     OPTIONAL = auto()  # it ends with its connection, and has a reserve of its own
     GROWTH = auto()  # it is refused
     ELASTIC = auto()  # it waits, and does so before the alarm would begin: see `MemoryGuard.spare`
+    BACKGROUND = auto()  # the same, with an account of its own, so that it takes nothing from consumers
     PACED = auto()  # it waits when the room is used up, which is a little after the alarm has begun
 
 
@@ -91,6 +92,8 @@ LINK_MESSAGES: Final = Charge("message of a link", AlarmPolicy.ELASTIC, COPIES, 
 """One byte of the messages that links hold beyond their budget."""
 FANOUT: Final = Charge("message to so many queues", AlarmPolicy.PACED, 0)
 """What messages take in the queues of a costly plan: `RoutePlan.cost_bytes`."""
+JOB_BYTE: Final = Charge("work on a backlog", AlarmPolicy.BACKGROUND, 1)
+"""One byte that a job of a leader adds to each replica."""
 SMALL_BYTES_MAX: Final = 4 << 10
 """A session or a setting with more than this is large."""
 

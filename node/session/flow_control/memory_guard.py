@@ -170,7 +170,7 @@ class MemoryGuard:
         own_room: as last measured.
         has_local_alarm: this node's own alarm.
         has_any_alarm: that of any node, each of which stores all queues and bindings.
-        is_recovering_from_oom: the node's last process ran out of memory, so links and the readers of streams wait.
+        is_recovering_from_oom: the node's last process ran out of memory, so links, backfills and stream readers wait.
         alarm_ended: fires when no node has the alarm any more.
     """
 
@@ -199,6 +199,7 @@ class MemoryGuard:
             (each, need): _Account(is_shared=each) for each in (False, True) for need in needs
         }
         self._accounts_by_kind[True, AlarmPolicy.PACED] = _Account(is_shared=True, is_paced=True)
+        self._accounts_by_kind[True, AlarmPolicy.BACKGROUND] = _Account(is_shared=True)
         self._accounts = list(self._accounts_by_kind.values())
         self._accounts_by_kind |= {
             (each, AlarmPolicy.OPTIONAL): self._accounts_by_kind[each, AlarmPolicy.GROWTH]

@@ -17,6 +17,7 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, merge_ranges
+from node.broker.queues.commands.costs import splits_runs
 from node.broker.queues.commands.hollow import FoundSpan
 from node.broker.queues.death_headers import (
     is_cycle,
@@ -143,6 +144,10 @@ class DeadLetterBatch:
         self.dropped.append((first, last, reason))
 
 
+def _adds_memory(plan: RoutePlan) -> bool:
+    return len(plan.uids) > 1 or any(splits_runs(record.settings) for record in plan.records)
+
+
 def _submit_done(
     node: NodeInterface, group: int, uid: int, in_flight: deque[DeadLetterBatch], last: int
 ) -> None:
@@ -168,7 +173,11 @@ class DeadLetterForwarder:
         group: int,
         uid: int,
         trace_flags_of: Callable[[DeadLetter], commands.TraceFlags],
+        *,
+        admit: Callable[[], bool],
     ) -> None:
+        """`admit` says whether the nodes have room for a batch that takes more in its targets than it frees here."""
+        self._admit = admit
         self._context = context
         self._windows = windows
         self._awaited_window: int | None = None  # it has stopped the last `forward`
@@ -308,7 +317,7 @@ class DeadLetterForwarder:
 
     def _may_begin_batch(self, plan: RoutePlan) -> bool:
         """If not, `run` waits for the window of its targets, or the next tick asks the memory guard again."""
-        if plan.is_costly and not self._context.memory.has_room(FANOUT):
+        if _adds_memory(plan) and not self._admit():
             return False
         window = window_of(plan.groups)
         if not plan.groups or self._windows.is_open(window, has_waited=window == self._granted_window):

@@ -349,6 +349,7 @@ export const en = {
       lost_messages: "Publish these messages again if you can, and check the disks of all nodes.",
       nodes_down: "Queues keep working while their shards have a majority. Start what is down; if it is lost for good, the text above names the one step that works.",
       move_stuck: "Remove the cause, and the move goes on by itself.",
+      work_paused: "The work goes on by itself when all nodes have enough free memory.",
       link_stalled: "Its messages wait at their source. The page Links shows each link and its last error.",
       standby_behind: "Queues work. A forced switch would lose all that the copy lacks.",
       few_replicas: "The cluster survives fewer failures than it should.",

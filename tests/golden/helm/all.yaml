@@ -1122,7 +1122,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|scrub|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|work_paused|scrub|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1162,6 +1162,15 @@ spec:
           queue. Raise its x-dedup-max, or shorten its x-dedup-window.
         summary: a queue forgets deduplication ids before their window ends
       expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"dedup_window"})
+        > 0
+      for: 1m
+      labels:
+        severity: warning
+    - alert: WarrenWorkIsPaused
+      annotations:
+        description: '`warren status` names the queue, and says what to do.'
+        summary: a policy or dead letters wait for memory
+      expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"work_paused"})
         > 0
       for: 1m
       labels:

@@ -8,6 +8,7 @@ Its cost in memory depends on the settings of the queues, and is charged before 
 """
 
 from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum, auto
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind
@@ -31,6 +32,14 @@ _ORDER_KEY_BYTES = 96
 _FAIR_KEY_BYTES = 512
 _UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
+
+
+class Urgency(IntEnum):
+    """How much of the nodes' memory a command of a leader's job may take."""
+
+    DEFERRABLE = auto()  # what is spare, so it causes no alarm
+    AWAITED = auto()  # by clients: as much as their publishes may
+    ALWAYS = auto()  # it adds nothing, or lets messages leave
 
 
 def run_bytes(settings: Settings) -> int:

@@ -57,6 +57,7 @@ class BackfillRequest(NamedTuple):
         run_count: the runs that the queue has of these commands, and as many more as their blocks cost.
         order_by: where the keys are, if the queue needs them.
         needs_unique_ids: the queue needs these too.
+        runs: those that the queue has of these commands.
     """
 
     revision: int
@@ -66,6 +67,7 @@ class BackfillRequest(NamedTuple):
     run_count: int
     order_by: str = ""
     needs_unique_ids: bool = False
+    runs: Sequence[Run] = ()
 
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
         """Read one of the commands from its entry."""
@@ -109,10 +111,8 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
 def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:
     """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
     first, last = queue.backfill_pending
-    named = [
-        run[:2] for run in queue.unpacked_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last
-    ]
-    work = [index for index, _ in named]  # for each run's worth of it, the entry that causes it
+    named = [run for run in queue.unpacked_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
+    work = [run[LOG_INDEX] for run in named]  # for each run's worth of it, the entry that causes it
     floors = sorted(_block_index_floors(queue, first).items(), key=itemgetter(1))
     for block, floor in floors:  # what the blocks alone cost ends the range before any is read
         if len(work) > BACKFILL_RUNS_MAX + BACKFILL_RUNS_MAX // 8:
@@ -126,13 +126,13 @@ def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:
         if floor > last:
             break
         runs = packed.runs_of_entries(block, first, last).values()
-        named += [run[:2] for run in runs]
+        named += runs
         work += [run[LOG_INDEX] for run in runs]
         if len(work) > BACKFILL_RUNS_MAX + BACKFILL_RUNS_MAX // 8:
             last = _trim_backfill_work(work, last)
     last = _trim_backfill_work(work, last)
-    named = [command for command in named if command[0] <= last]
-    commands = sorted(set(named))
+    named = [run for run in named if run[LOG_INDEX] <= last]
+    commands = sorted({run[:2] for run in named})
     entries = list(dict.fromkeys([index for index, _ in commands]))
     if len(entries) > entries_max:
         last = entries[entries_max - 1]
@@ -146,6 +146,7 @@ def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:
         max(len(named), len(work)),
         order_by,
         queue.settings.is_unique,
+        named,
     )
 
 
