@@ -37,6 +37,7 @@ class Behaviour(IntEnum):
     A stream's size limit rounds towards keeping. Streams that are created within a week of a rollback skip offsets.
     A queue notes which deduplication ids it had at its last dead letter, and forgets those in a recovery.
     The queues of a fanout share its deduplication ids, and take messages with new ids in bulk.
+    An ordered queue with a backlog becomes fair by a backfill.
     The record of a new link says that it was created since this release."""
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
+from node.broker.queues.ordering.kind import order_of
 from node.control import backfill
 from node.protocols.amqp091.wire import methods
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
@@ -93,6 +94,14 @@ def test_backfill_waits_for_the_room_of_any_node_until_its_remedy(
     assert not backlog.machine.backfill_pending
 
 
+def test_ordered_backlog_becomes_fair_only_as_far_as_there_is_room() -> None:
+    backlog = Backlog(ORDERED)
+    backlog.set_policy(FAIR)
+    with advice_of("work_paused", backlog.alarm):
+        assert order_of(backlog.machine.stored_queues()[backlog.record.uid]).parked.count == 0
+        backlog.set_policy(ORDERED)
+
+
 def test_backfill_waits_after_the_node_has_run_out_of_memory() -> None:
     backlog = Backlog()
     backlog.guard.set_headroom(UNMEASURED_ROOM, [])
@@ -101,9 +110,14 @@ def test_backfill_waits_after_the_node_has_run_out_of_memory() -> None:
     assert backlog.alarm()
 
 
-@pytest.mark.parametrize("policy", [FAIR, ORDERED, FAIR | {"key-delivery-rate": "10/s"}])
-def test_paused_backfill_stays_just_ahead_of_a_consumer(policy: dict[str, Any]) -> None:
-    backlog = Backlog()
+@pytest.mark.parametrize(
+    ("before", "policy"),
+    [({}, FAIR), ({}, ORDERED), ({}, FAIR | {"key-delivery-rate": "10/s"}), (ORDERED, FAIR)],
+)
+def test_paused_backfill_stays_just_ahead_of_a_consumer(
+    before: dict[str, Any], policy: dict[str, Any]
+) -> None:
+    backlog = Backlog(before)
     backlog.set_policy(policy)
     client, bodies = backlog.client, set[bytes]()
     backlog.guard.set_headroom(

@@ -13,10 +13,11 @@ from node.broker.queues.commands import EntryTraits
 from node.broker.queues.commands.costs import RUN_BYTES, Urgency, run_bytes
 from node.broker.queues.handlers.reconfigure import BackfillRequest, with_current_traits
 from node.broker.queues.ordering.key_order import awaits_backfill
+from node.broker.queues.ordering.keys import by_key
 from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.ordering.selection import deliverable_count
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import LOG_INDEX, Run, expiry_of
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, Run, expiry_of, key_of
 
 UNPACKED_RUNS: Final = 256
 UNPACKED_RUN_BYTES: Final = 256
@@ -45,12 +46,15 @@ class StepForecast:
         by_command = {(one.index, one.command_offset): one for one in entry_traits}
 
         def parts_of(run: Run) -> list[Run]:
-            return with_current_traits(queue, run, by_command[run[:2]]) if run[:2] in by_command else [run]
+            if (one := by_command.get(run[:2])) is None:
+                return [run]
+            parts = with_current_traits(queue, run, one)
+            return by_key(parts, one.keys, 0) if len(one.keys) >= run[FIRST] + run[COUNT] else parts
 
         changed = {run: parts for run in request.runs if (parts := parts_of(run)) != [run]}
-        adds_state = any(len(parts) > 1 for parts in changed.values()) or any(
-            one.keys or _has_new_ids(queue, one) for one in entry_traits
-        )
+        adds_state = any(
+            parts[1:] or key_of(parts[0]) != key_of(run) for run, parts in changed.items()
+        ) or any((one.keys and queue.settings.is_fair) or _has_new_ids(queue, one) for one in entry_traits)
         if any(_outlives(parts[0], run) for run, parts in changed.items()):  # a pause would lose messages
             self._own_urgency = Urgency.AWAITED if adds_state else Urgency.ALWAYS
         else:

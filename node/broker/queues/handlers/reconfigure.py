@@ -8,6 +8,7 @@ pending. The leader reads these entries (`node.control.backfill`), and replicate
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -34,6 +35,7 @@ from node.broker.queues.state.runs import (
     size_of,
     with_traits,
 )
+from node.broker.version import Behaviour
 
 BACKFILL_RUNS_MAX = 4_096
 """About so many runs are rewritten by one backfill, on all replicas at once. That should take less than a tick."""
@@ -41,6 +43,8 @@ BLOCK_COST_DIVISOR = 24
 """To change any run of a block is as much work as this part of its runs."""
 CUT_BLOCK_COST_DIVISOR = 3
 """The same, if it has runs of several messages: cutting one packs the block anew."""
+UNPACED_PARKING_MAX = 256
+"""An ordered queue with more ready messages becomes fair by a backfill. It is a part of the behaviour version."""
 
 RecomputeTraits = Callable[[Run], list[Run]]
 """Recomputes the traits of a run by the current settings. Returns the run in parts that have equal traits."""
@@ -90,6 +94,10 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
     counts_bytes_now = settings.counts_bytes and not before.counts_bytes
     if counts_bytes_now:
         queue.books.odd_bytes = 0
+    is_fair_now = version >= Behaviour.RELEASE_1_2 and settings.is_fair and not before.is_fair
+    if is_fair_now and queue.ready_count > UNPACED_PARKING_MAX:
+        # A fair queue indexes all keys that it knows. If they count as new, the leader admits that step by step.
+        before = replace(before, order_by="")
     if settings.schedule != before.schedule:
         apply_ordering_change(queue, before, meta.ts, version, has_messages=bool(has_messages))
     if settings.frees_ids_at_delivery and not before.frees_ids_at_delivery:
