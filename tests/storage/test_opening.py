@@ -81,6 +81,11 @@ def test_row_of_the_meta_table_whose_name_has_changed_is_missed(store: Path) -> 
         open_environment(store)
 
 
+def test_changed_name_of_a_table_with_many_rows_is_corrected(campaign: Campaign, store: Path) -> None:
+    at = (store / "data.mdb").read_bytes().index(b"log.2", leaves_of(store, b"main")[0])
+    assert campaign.outcome(ALONE, "data.mdb", at + 1, 4) == "corrected"
+
+
 def test_start_reads_only_the_last_leaf_of_each_table_once_its_work_is_used_up(store: Path) -> None:
     with reading_file(store) as file:
         tables = [leaf.table for leaf in Structure(store, *file).walk(work_max=0)]

@@ -37,13 +37,15 @@ class RowChecks:
             if table == MAIN:
                 is_named = cell.key.removesuffix(b"\0") in self._names or self._names <= self.tables.keys()
                 return cell.is_table and is_named
+            if table == FREE_LIST or (table != b"groups" and table not in self._names):
+                return True  # a changed name is damage of the main table, and not of each row
             if piece := piece_of(table, cell.key):
                 if (table, piece) == (b"row_pieces", 1):
                     key = cell.key[6:-2]
                     is_formed = cell.key == schema.row_piece_key(schema.group_of(cell.key), key, 1)
                     return is_formed and _is_full(self._find(b"rows", cell.key[:4] + key))
                 return _is_full(self._find(table, cell.key[:-2] + (piece - 1).to_bytes(2)))
-            return table == FREE_LIST or self.check_of(table, cell.key)(b"".join(self._pieces(table, cell)))
+            return self.check_of(table, cell.key)(b"".join(self._pieces(table, cell)))
         except (ValueError, struct.error):
             return False
 
