@@ -61,9 +61,12 @@ def become_leader(raft: RaftState) -> None:
 
 def _last_ts(raft: RaftState) -> int:
     log = raft.log
-    if log.last_index >= log.first_index:
+    if log.last_index < log.first_index:
+        return log.view.snapshot_meta().ts
+    try:
         return log.entries(log.last_index, log.last_index + 1, 0)[0].ts
-    return log.view.snapshot_meta().ts
+    except RepairPending:  # a candidate has applied such an entry (`can_campaign`)
+        return max(raft.time.last_ts, log.view.snapshot_meta().ts)
 
 
 def _rebuild_progress(raft: RaftState, *, is_active: bool) -> None:
