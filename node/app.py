@@ -460,6 +460,7 @@ class Node:
             wake=self._driver.wake,
         )
         scrubber = self._scrubber = Scrubber(self._config, environment, thread, repairs.attempt)
+        self._core.host.store_repair.on_rewrite = scrubber.on_rewrite
         self._queries.serve(Scrub, partial(answer_scrub, scrubber.begin, scrubber.status))
 
     def _build_local_stats(self) -> LocalStats:

@@ -191,8 +191,10 @@ class CutReader:
         try:
             yield from cut.rows()
         except DamagedRow as error:
+            cut.group.compactor.note_damage()
             raise BackupFailed(
-                f"the checkpoint of group {cut.group.id} is damaged on {self._node_description}: use another node"
+                f"the checkpoint of group {cut.group.id} is damaged on {self._node_description}, "
+                "which writes it anew: try again, or use another node"
             ) from error
 
     def entries(self, cut: Cut, since: int) -> Iterator[Record | Pause]:

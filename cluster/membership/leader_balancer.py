@@ -5,7 +5,8 @@ its leaderships, so nobody has to wait for an election.
 
 Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
 broken link transfers leadership to a voter that reaches more nodes. It also keeps a leader that commits
-nothing, so a degraded node (stall_detector.py) gives up its leaderships.
+nothing, so a degraded node (stall_detector.py) gives up its leaderships. A node with a damaged store leads only if no
+other is as well connected.
 """
 
 from collections.abc import Mapping
@@ -62,16 +63,16 @@ class LeaderBalancer:
                 return
 
     def _is_peer_stable(self, node: int, now_ms: int) -> bool:
-        if node not in self._detector.contacts:
+        if node not in self._detector.contacts or self._detector.reports_health(node, Health.DAMAGED):
             return False
         if (report := self._peers[node].report) is not None and Health.LEASED not in report.health:
             return False  # it may have the whole log, and still be applying it
         return now_ms - max(self._peers[node].since_ms, self._detector.suspected_ms(node)) >= PEER_STABLE_MS
 
-    def avoid_broken_links(self, now_ms: int) -> None:
-        """Offer each group that this node leads to a voter with fewer broken links, if there is one."""
+    def yield_to_fitter_voters(self, now_ms: int) -> None:
+        """Offer each group that this node leads to a voter with a smaller handicap, if there is one."""
         detector = self._detector
-        own = detector.broken_link_count(self._node)
+        own = self._handicap(self._node)
         if not own:
             return
         for gid, group in self._groups.items():
@@ -79,7 +80,7 @@ class LeaderBalancer:
             if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < detector.grace_ms:
                 continue
             best = self._successor(group)
-            is_better = best and detector.broken_link_count(best) < own and group.raft.is_peer_caught_up(best)
+            is_better = best and self._handicap(best) < own and group.raft.is_peer_caught_up(best)
             if is_better and self.transfers.begin(group, best):
                 self._yielded_ms[gid] = now_ms
 
@@ -113,7 +114,12 @@ class LeaderBalancer:
         return leads
 
     def _successor(self, group: Group) -> int:
-        """The successor with the fewest broken links and, among those, the longest log; 0: there is none."""
-        detector, progress = self._detector, group.raft.progress
+        """The successor with the smallest handicap and, among those, the longest log; 0: there is none."""
+        progress = group.raft.progress
         able = self.transfers.successors(group)
-        return max(able, key=lambda n: (-detector.broken_link_count(n), progress[n].match_index), default=0)
+        return max(able, key=lambda n: (-self._handicap(n), progress[n].match_index), default=0)
+
+    def _handicap(self, node: int) -> int:
+        """A broken link counts for more than a damaged store."""
+        detector = self._detector
+        return 2 * detector.broken_link_count(node) + detector.reports_health(node, Health.DAMAGED)

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from cluster.replication.envelope import Envelope, HealthReport, PeerMessage
+from cluster.replication.envelope import Envelope, Health, HealthReport, PeerMessage
 
 
 @dataclass(slots=True)
@@ -25,6 +25,14 @@ class Peer:
     report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none
     # By type and group: its own clock when it sent the newest of its `STATE_REPORTS`.
     report_clocks_ms: dict[tuple[type, int], int] = field(default_factory=dict)
+
+    @property
+    def can_vote(self) -> bool:
+        """Whether its present process has said that it lacks nothing."""
+        return self.up and self.report is not None and not self.reports(Health.RECOVERING)
+
+    def reports(self, health: Health) -> bool:
+        return self.report is not None and health in self.report.health
 
     def record_envelope(self, envelope: Envelope, now_ms: int) -> bool:
         """Returns whether the envelope has the newest reading of its clock. One from the bulk lane may be old."""

@@ -87,7 +87,7 @@ class Reconfiguration:
     def _successor(self, group: Group, placement: Placement, ready: set[int]) -> int:
         """The voter that goes on with the move; 0: none could, for it must reach all incoming voters.
 
-        Broken links count before the roster's choice, or `LeaderBalancer.avoid_broken_links` would undo the transfer.
+        Broken links count before the roster's choice, or the `LeaderBalancer` would undo the transfer.
         """
         detector = self._detector
         incoming = [node for node in placement.voters if node not in group.configuration.voters]

@@ -60,7 +60,7 @@ class HealthMonitor:
             now_ms=clock.now_ms,
         )
         self.shortage = Health(0)
-        self.has_stalled = self._is_drained = False
+        self.has_stalled = self._is_drained = self._is_damaged = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
         self.healthy_until_ms = self.report_due_ms = self.last_late_tick_ms = 0
         self.has_news = True
@@ -79,6 +79,11 @@ class HealthMonitor:
     def set_drained(self, *, is_drained: bool) -> None:
         """Whether this node is leaving, and its clients have gone."""
         self._is_drained = is_drained
+
+    def set_damaged(self, *, is_damaged: bool) -> None:
+        """Whether this node's store has damage that only a rebuild removes."""
+        if is_damaged != self._is_damaged:
+            self._is_damaged, self.healthy_until_ms = is_damaged, 0
 
     def give_up_lease(self) -> None:
         """This process is about to end, and has closed its clients. Tell the peers now."""
@@ -186,6 +191,8 @@ class HealthMonitor:
 
     def _health(self) -> Health:
         health = self.shortage | Health.DRAINED if self._is_drained else self.shortage
+        if self._is_damaged:
+            health |= Health.DAMAGED
         is_stuck = self.leases.lapsed and self._store.is_full
         if is_stuck or self._replicas.is_recovering:
             health |= Health.RECOVERING

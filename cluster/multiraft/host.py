@@ -35,6 +35,7 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
+from cluster.repair.store_repair import StoreRepair
 from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
     STATE_REPORTS,
@@ -181,8 +182,12 @@ class Host:
         """Whatever compares or copies entries or states outside of Raft."""
         groups, store, clock, messenger = self.groups, self._store, self.clock, self.messenger
         rate = self.options.copy_bytes_per_s_max
+        self.consistency_check = ConsistencyCheck(
+            self.node, groups, self.peers, clock, messenger, unrecovered=self.replicas.count_unrecovered
+        )
+        lock = self.consistency_check.resync_lock
         self.repair = EntryRepair(
-            groups, self.peers, store, clock, messenger=messenger, write=self.open.write
+            groups, self.peers, store, clock, messenger=messenger, write=self.open.write, lock=lock
         )
         self.senders = SnapshotSenders(
             groups, store, clock, entry=self.repair.entry, bytes_per_s_max=rate, messenger=messenger
@@ -190,9 +195,7 @@ class Host:
         self.receivers = SnapshotReceivers(
             groups, store, clock, write=self.open.write, bytes_per_s_max=rate, messenger=messenger
         )
-        self.consistency_check = ConsistencyCheck(
-            self.node, groups, self.peers, clock, messenger, unrecovered=self.replicas.count_unrecovered
-        )
+        self.store_repair = StoreRepair(groups, self.peers, store, lock)
 
     def _build_runners(self, frames: EffectCodec) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger
@@ -409,10 +412,11 @@ class Host:
     def _run_periodic_tasks(self) -> None:
         self._expire_sessions()
         self._check_own_boot(self.newest_boot(self.node))
-        self.balancer.avoid_broken_links(self.clock.now_ms)
+        self.balancer.yield_to_fitter_voters(self.clock.now_ms)
         self.balancer.rebalance(self.roster, self.clock.now_ms)
         self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)
         self.receivers.drop_outdated()
+        self.store_repair.tick()
         self.consistency_check.tick()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
@@ -534,6 +538,7 @@ class Host:
         self.quiescence.drop_peer(node)
         self.transients.note_owner_boot(self.transients.proxies[transient_group_of(node)], boot)
         self.senders.drop_peer(node)
+        self.repair.drop_peer(node)
         self.open.drop_replies(node)
 
     def _expire_sessions(self) -> None:

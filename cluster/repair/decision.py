@@ -62,8 +62,8 @@ class Situation:
         need: only for `Extent.ENTRY`.
         is_running: the replica is loaded, and takes part in its group in spite of the damage.
         is_in_memory: this process has the damaged part, and the disk can take it again.
-        has_vote: the replica is a voter, and is not recovering.
-        is_first: no peer that is `Copy.DAMAGED` rebuilds before this node has recovered.
+        has_vote: the replica is not recovering, so a majority may count on it.
+        is_first: no peer may begin a rebuild of its own before this node has recovered.
     """
 
     extent: Extent

@@ -3,11 +3,12 @@
 A row is checked when somebody needs it: a consumer, a member that is sent a snapshot, or Raft. Whoever needs a damaged
 row gets `RepairPending` and tries again later. Meanwhile this node asks the group's other members for it, one by one.
 Only committed entries are requested, so any member's copy will do, unless it is hollow. It is stored beside the log,
-and read in place of the damaged row. The scrubber has rows repaired that nobody needs yet (`rewrite`).
+and read in place of the damaged row. The scrubber has rows repaired that nobody needs yet (`rewrite`). What happens
+if nobody has a copy is up to decision.py.
 """
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 
 from cluster.cluster_time import Clock
@@ -15,6 +16,8 @@ from cluster.interfaces import DamagedRow, GroupWrite, LogStore, LostEntry, Repa
 from cluster.membership.peer import Peer
 from cluster.raft import damaged_entries
 from cluster.raft.membership import members
+from cluster.repair.decision import Copy, Extent, Need, Situation, Step, decide
+from cluster.repair.resync import ResyncLock
 from cluster.replication import hollow, roster_register
 from cluster.replication.envelope import RepairReply, RepairRequest
 from cluster.replication.group import Group
@@ -44,6 +47,8 @@ class PendingRepair:
         attempts: how often members were asked.
         holders: the peers that may have it, as of the last request.
         members_without_copy: members that have no undamaged copy of it either.
+        members_asking: those that request it too. Until they have applied it, they answer no request for it.
+        awaits_rebuild: only a rebuild gets this replica past it, and the group cannot do without the replica now.
         is_awaited: False if only the scrubber has asked. Such a repair ends before the entry would be given up.
     """
 
@@ -53,6 +58,8 @@ class PendingRepair:
     attempts: int = 0
     holders: tuple[int, ...] = ()
     members_without_copy: dict[int, None] = field(default_factory=dict)
+    members_asking: dict[int, None] = field(default_factory=dict)
+    awaits_rebuild: bool = False
     is_awaited: bool = True
 
 
@@ -64,6 +71,7 @@ class OverdueRepair:
     index: int
     since_ms: int
     away: tuple[int, ...]
+    awaits_rebuild: bool
 
 
 class EntryRepair:
@@ -78,6 +86,7 @@ class EntryRepair:
         *,
         messenger: Messenger,
         write: Callable[[Group, GroupOutput], None],
+        lock: ResyncLock,
     ) -> None:
         """`write` is `OpenTurn.write`."""
         self._groups = groups
@@ -86,6 +95,7 @@ class EntryRepair:
         self._clock = clock
         self._messenger = messenger
         self._write = write
+        self._lock = lock
         self.pending: dict[tuple[int, int], PendingRepair] = {}
         self.received: list[tuple[int, int]] = []  # to be stored with this turn
         self._last_source_peer = 0  # it had the last copy, and is asked first: members that lag do not answer
@@ -130,15 +140,21 @@ class EntryRepair:
             return False
         if group.machine.is_counting:
             return True
-        if index <= group.applied and index not in group.machine.live():
+        need = _own_need(group, index)
+        cached = () if need is Need.NOBODY else self._intact_copy(gid, index)
+        peers = (Copy.UNKNOWN,) * len(self._peers)
+        step = decide(
+            Situation(extent=Extent.ENTRY, peers=peers, need=need, is_running=True, is_in_memory=bool(cached))
+        )
+        if step is Step.COMPACT:
             if not group.compactor.awaits_lagging_follower():
                 group.compactor.request()
             return False
         if group.compactor.checkpoint.index < index <= group.applied:
             group.compactor.request_checkpoint()  # a start would have to apply it again
-        if cached := self._intact_copy(gid, index):
+        if step is Step.REWRITE:
             self._store_copy(group, cached[0])
-        else:
+        elif step is Step.FETCH:
             now_ms = self._clock.now_ms
             self.pending.setdefault((gid, index), PendingRepair(now_ms, now_ms, is_awaited=False))
         return True
@@ -148,10 +164,10 @@ class EntryRepair:
         for (gid, index), repair in self.pending.items():
             if repair.is_awaited and repair.attempts > len(repair.holders):
                 away = tuple(node for node in repair.holders if node not in repair.members_without_copy)
-                yield OverdueRepair(gid, index, repair.since_ms, away)
+                yield OverdueRepair(gid, index, repair.since_ms, away, repair.awaits_rebuild)
 
     def tick(self, roster: Roster) -> None:
-        """Request the missing entries. Raises DamagedRow if Raft needs one that nobody has: only a snapshot helps."""
+        """Request the missing entries. Raises DamagedRow if the replica must be rebuilt, or has no peer to help it."""
         now_ms = self._clock.now_ms
         for gid, group in self._groups.items():
             log = group.raft.log
@@ -172,7 +188,13 @@ class EntryRepair:
                 if not set(repair.holders) <= set(holders):
                     repair.members_without_copy.clear()  # one that has left may have passed its copy on
                 repair.holders = holders
-                self._request(self._groups[gid], index, repair)
+                self._advance(self._groups[gid], index, repair)
+
+    def drop_peer(self, node: int) -> None:
+        """A peer has a new process, which may have less than the last one has said, or more."""
+        for repair in self.pending.values():
+            repair.members_without_copy.pop(node, None)
+            repair.members_asking.pop(node, None)
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
@@ -208,20 +230,47 @@ class EntryRepair:
         self._roster_scanned_index = log.commit
         return max(known, self._last_logged_roster or known, key=lambda roster: roster.revision)
 
-    def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
-        others = repair.holders
-        candidates = [node for node in others if node not in repair.members_without_copy]
-        if not candidates and index in group.raft.log.damaged:
-            raise group.raft.log.damaged[index]
-        if not candidates and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
+    def _advance(self, group: Group, index: int, repair: PendingRepair) -> None:
+        """Take the step for this node, and that for its followers. Whatever they are, a copy would still help."""
+        damage = group.raft.log.damaged.get(index)  # if Raft has met it
+        need = Need.READER if damage is None else _own_need(group, index)
+        situation = Situation(
+            extent=Extent.ENTRY,
+            peers=tuple([self._copy_at(node, repair, need) for node in repair.holders]),
+            need=need,
+            is_running=True,
+            has_vote=not group.raft.recovering,
+            is_first=not self._lock.is_promised()
+            and all(node > group.node for node in repair.members_asking if node in repair.holders),
+        )
+        step = decide(situation)
+        repair.awaits_rebuild = step is Step.WAIT
+        if damage is not None:
+            if need is not Need.APPLY:
+                if decide(replace(situation, need=Need.FOLLOWER)) is Step.COMPACT:
+                    group.compactor.request()
+            elif step in (Step.REBUILD_REPLICA, Step.GIVE_UP):
+                raise damage
+        if step is Step.GIVE_UP and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
             self.on_risk_of_loss(group.id, index)
             del self.pending[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
-            return
-        if repair.members_without_copy and index <= group.applied and index in group.raft.log.damaged:
-            # Only slow members need this entry. The others have applied it, and may have deleted it. A snapshot
-            # helps the slow ones.
-            group.compactor.request()
+        else:
+            self._request(group, index, repair)
+
+    def _copy_at(self, node: int, repair: PendingRepair, need: Need) -> Copy:
+        """Messages are given up only on a member's own word, because it first keeps what it has of them."""
+        if need is Need.APPLY and node in repair.members_asking:
+            copy = Copy.DAMAGED
+        elif node in repair.members_without_copy:
+            copy = Copy.APPLIED
+        else:
+            return Copy.UNKNOWN
+        return copy if self._peers[node].can_vote else Copy.ABSENT
+
+    def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
+        others = repair.holders
+        candidates = [node for node in others if node not in repair.members_without_copy]
         # A member that had no undamaged copy may have one by now.
         reached = [node for node in candidates or others if self._peers[node].up]
         repair.requested_ms = self._clock.now_ms
@@ -236,10 +285,17 @@ class EntryRepair:
         if group is None:
             self._messenger.send(node, RepairReply(request.group, request.index, ()))
             return
+        repair = self.pending.get((request.group, request.index))
+        if repair is not None and node not in repair.members_without_copy:
+            repair.members_asking[node] = None
         is_applied = request.index <= group.applied
         copy = self._intact_copy(request.group, request.index)
         if not copy and group.raft.recovering and (former := self.former_entry(request.group, request.index)):
             copy, is_applied = (former,), True
+        if not copy and is_applied and request.index > self._store.view(group.id).snapshot_meta().index:
+            # The peer may give up its replica on this answer, so the state after the entry must outlast a restart.
+            group.compactor.request_checkpoint()
+            return
         # A member that may still get the entry does not say that it lacks it. But a new replica for a planned move
         # does: its snapshot waits until the entry is repaired or given up.
         is_incoming = group.gateway is not None and group.gateway.leader != 0
@@ -260,6 +316,7 @@ class EntryRepair:
             return ()
 
     def _accept_reply(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:
+        repair.members_asking.pop(node, None)
         if not reply.entries:
             repair.members_without_copy[node] = None
             return
@@ -293,3 +350,9 @@ class EntryRepair:
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
         self.received.clear()
+
+
+def _own_need(group: Group, index: int) -> Need:
+    if index > group.applied:
+        return Need.APPLY
+    return Need.READER if index in group.machine.live() else Need.NOBODY

@@ -1,11 +1,11 @@
-"""The resync lock: one node at a time may discard its store because its replicas have diverged.
+"""The resync lock: one node at a time may discard its store, because it has diverged or has lasting damage.
 
 A node that resyncs gets all data back from the others. If two nodes did so at once, the data that only these two had
 would be lost, and in many groups two nodes are a majority. So a node first needs the vote of all others. A node that
 votes for it keeps its own store until that node has restarted. If two nodes have voted for each other, the one with
 the lower id goes first.
 
-A node whose disk is damaged has no choice, and takes no lock.
+A node that cannot go on with its store has no choice, and takes no lock.
 """
 
 from collections.abc import Mapping
@@ -35,6 +35,10 @@ class ResyncLock:
             node < self._node and self._peers_allowed_to_resync.get(node) == peer.boot
             for node, peer in self._peers.items()
         )
+
+    def is_promised(self) -> bool:
+        """Whether a peer may discard its store at any moment, because it has this node's vote."""
+        return any(self._peers_allowed_to_resync.get(node) == peer.boot for node, peer in self._peers.items())
 
     def _has_agreed(self, node: int) -> bool:
         peer = self._peers[node]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cluster.cluster_time import Clock
-from cluster.interfaces import LogStore
+from cluster.interfaces import DamagedRow, LogStore
 from cluster.raft import damaged_entries
 from cluster.repair.snapshot import SnapshotSender, part_bytes, rate_limit
 from cluster.replication.envelope import SnapshotAccept, SnapshotOffer, SnapshotPartReply
@@ -73,6 +73,10 @@ class SnapshotSenders:
         key = (group.id, peer)
         if key in self.transfers:
             return
+        if group.compactor.is_damaged:  # a pin would hold up its repair
+            damaged_entries.on_snapshot_unavailable(group.raft)
+            group.raft.report_snapshot(peer, ok=False)
+            return
         is_short = self._is_small_transfer(group, peer)
         is_busy = self._count_blocking_transfers(peer, is_short=is_short) >= SENDERS_MAX
         if is_busy or group.compactor.is_writing:
@@ -105,25 +109,35 @@ class SnapshotSenders:
         return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in alike])
 
     def send(self) -> None:
+        is_exceeded = not self.limit.has_refilled(0, self._clock.now_ms)
+        for key, sender in list(self.transfers.items()):
+            if not self._has_lost_checkpoint(sender):
+                try:
+                    self._send_parts(sender, is_exceeded=is_exceeded)
+                except DamagedRow:
+                    self._on_damaged_checkpoint(key)
+
+    def _send_parts(self, sender: SnapshotSender, *, is_exceeded: bool) -> None:
         now_ms = self._clock.now_ms
-        is_exceeded = not self.limit.has_refilled(0, now_ms)
-        for sender in self.transfers.values():
-            if self._has_lost_checkpoint(sender):
-                continue
-            if sender.is_reading_ahead:
-                sender.read_ahead()
-                self._groups[sender.group].touch()
-            if is_exceeded and not sender.is_follow_up:
-                if sender.has_begun and sender.received == sender.sent:
-                    sender.moved_at_ms = now_ms  # it waits for this node alone
-                continue
-            for part in sender.next_parts():
-                self.sent_bytes += (size_bytes := part_bytes(part))
-                if not sender.is_follow_up:
-                    self.limit.take(size_bytes, now_ms)
-                self._messenger.send(sender.peer, part)
-            if sender.awaits_repair:
-                damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
+        if sender.is_reading_ahead:
+            sender.read_ahead()
+            self._groups[sender.group].touch()
+        if is_exceeded and not sender.is_follow_up:
+            if sender.has_begun and sender.received == sender.sent:
+                sender.moved_at_ms = now_ms  # it waits for this node alone
+            return
+        for part in sender.next_parts():
+            self.sent_bytes += (size_bytes := part_bytes(part))
+            if not sender.is_follow_up:
+                self.limit.take(size_bytes, now_ms)
+            self._messenger.send(sender.peer, part)
+        if sender.awaits_repair:
+            damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
+
+    def _on_damaged_checkpoint(self, key: TransferKey) -> None:
+        """The member gets another offer after the repair."""
+        self._groups[key[0]].compactor.note_damage()
+        self._end_transfer(key, ok=False)
 
     def _has_lost_checkpoint(self, sender: SnapshotSender) -> bool:
         """Whether a snapshot from a later leader has replaced rows that the sender has yet to read."""
@@ -189,8 +203,11 @@ class SnapshotSenders:
             if is_stalled or raft.term != sender.term or not raft.is_leader:
                 self._end_transfer(key, ok=False)
         for key in list(self._pins):
-            if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
-                self._unpin(key)
+            try:
+                if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
+                    self._unpin(key)
+            except DamagedRow:
+                self._on_damaged_checkpoint(key)
 
     def _keeps_pin(self, key: TransferKey, *, is_low_on_disk: bool) -> bool:
         group, sender = self._groups[key[0]], self.transfers.get(key)

@@ -33,13 +33,24 @@ class GroupState:
 
 def changed_rows(state: GroupState) -> list[Row]:
     """The rows that changed since the last call."""
+    return _take_rows(state, full=False)
+
+
+def all_rows(state: GroupState) -> list[Row]:
+    """The caller must replace the rows in the store by them."""
+    for part in (state.origins, state.register, state.incarnations):
+        part.mark_unsaved()
+    return _take_rows(state, full=True)
+
+
+def _take_rows(state: GroupState, *, full: bool) -> list[Row]:
     rows: list[Row] = [(ORIGIN_ROW_PREFIX + k, v) for k, v in state.origins.changed_rows()]
     if (roster := state.register.changed_row()) is not None:
         rows.append((ROSTER_ROW, roster))
     if (incarnations := state.incarnations.changed_row()) is not None:
         rows.append((INCARNATIONS_ROW, incarnations))
     rows.append((ROLLING_HASH_ROW, state.rolling_hash.row()))
-    rows += [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.checkpoint(full=False)]
+    rows += [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.checkpoint(full=full)]
     return rows
 
 

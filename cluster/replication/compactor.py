@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
 
 from cluster.cluster_time import TICK_MS
-from cluster.interfaces import GroupWrite, LogStore
+from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.raft.progress import REPLICATE
 from cluster.replication import checkpoint
@@ -55,6 +55,8 @@ class Compactor:
         checkpoint_pins: the snapshot transfers and backups that read its rows, or wait to. Nothing changes under them.
         is_saving: a checkpoint takes several turns. The group applies nothing meanwhile, or it might never end.
         is_writing: a checkpoint is on its way to the disk.
+        is_damaged: the stored checkpoint cannot be read (cluster/repair/store_repair.py).
+        is_rewrite_due: the next checkpoint replaces all of it.
         cut_changes: gets every row that changes, and every entry that a checkpoint finds dead.
     """
 
@@ -81,6 +83,7 @@ class Compactor:
         self._log_start_at_bytes = 0  # `applied_bytes` at the beginning of the log
         self._budget = budget
         self.is_gathering_rows = self.is_saving = self.is_writing = False
+        self.is_damaged = self.is_rewrite_due = False
         self.checkpoint_pins: set[object] = set()
         self.cut_changes = CutChanges()
         self._is_compaction_requested = self._is_checkpoint_requested = self._is_idle = False
@@ -116,7 +119,7 @@ class Compactor:
         self._machine.take_dead()
         self.cut_changes.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
-        self._is_compaction_requested = False
+        self._is_compaction_requested = self.is_damaged = self.is_rewrite_due = False
 
     def detach(self) -> None:
         """The replica is deleted. A cycle with its group would keep the whole state in memory."""
@@ -138,6 +141,15 @@ class Compactor:
         """Checkpoint in the next turn, without compacting."""
         self._is_checkpoint_requested = True
         self._request_turn()
+
+    def note_damage(self) -> None:
+        """A stored row of this replica is damaged, and it is not that of an entry."""
+        self.is_damaged = True
+        self._request_turn()
+
+    def request_rewrite(self) -> None:
+        self.is_rewrite_due = True
+        self.request_checkpoint()
 
     def may_hollow(self, as_of: int) -> bool:
         """Whether messages that were dead at this index may leave the disk: no restart, snapshot or backup has them."""
@@ -312,10 +324,21 @@ class Compactor:
         if self._gathered_rows:
             write.checkpoint_rows = list((self._gathered_rows | dict(write.checkpoint_rows)).items())
             self._gathered_rows = {}
+        if self.is_rewrite_due:
+            self._rewrite(write)
         write.hard_state = self._raft.hard_state
         self.is_writing, self._is_idle, self._is_checkpoint_requested = True, False, False
         self._checkpoint_at_bytes = self.applied_bytes
         return write
+
+    def _rewrite(self, write: GroupWrite) -> None:
+        """Have a checkpoint write all but the entries again. Its deletions stay for an older release's replay."""
+        deletions = [row for row in write.checkpoint_rows if row[1] is None]
+        write.checkpoint_rows = [DELETE_ALL_ROWS, *deletions, *checkpoint.all_rows(self._state)]
+        write.compact_to = self._first_index() - 1
+        write.compact_term = self._store.view(self._group).term(write.compact_to)
+        self.cut_changes.clear()  # the state may now be cut into other rows
+        self.is_damaged = self.is_rewrite_due = False
 
     def _compact(self, write: GroupWrite) -> None:
         """Let the log begin after the checkpoint before this one. Checkpoints of an idle group do not count."""

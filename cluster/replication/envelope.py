@@ -290,6 +290,7 @@ class Health(IntFlag):
     STARVED = 64  # its event loop has been behind for a while, for lack of processor time
     DEGRADED = 128  # for one of these two causes it is much slower than a majority, and wants no leadership
     STALLED = 256  # it is degraded, and so slow that it has closed its clients
+    DAMAGED = 512  # its store waits for a rebuild, so it should not lead (cluster/repair/store_repair.py)
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
 
 

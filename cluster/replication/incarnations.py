@@ -56,6 +56,9 @@ class Incarnations:
         )
         self._is_dirty = True
 
+    def mark_unsaved(self) -> None:
+        self._is_dirty = bool(self.known)
+
     def changed_row(self) -> bytes | None:
         """The value of the row, if it has changed since the last call."""
         is_dirty, self._is_dirty = self._is_dirty, False

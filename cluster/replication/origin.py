@@ -350,6 +350,9 @@ class Origins:
             (node, epoch) for node, (epoch, seq) in sorted(self.by_node.items()) if seq != ENDED_EPOCH_SEQ
         ]
 
+    def mark_unsaved(self) -> None:
+        self._dirty.update(self.by_node)
+
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
         nodes = sorted(self._dirty)
         self._dirty.clear()

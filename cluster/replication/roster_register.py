@@ -55,6 +55,9 @@ class RosterRegister:
             if self.roster is not None:
                 self.on_applied(self.roster)
 
+    def mark_unsaved(self) -> None:
+        self._is_dirty = bool(self._data)
+
     def changed_row(self) -> bytes | None:
         """The value of the row, if it has changed since the last call."""
         is_dirty, self._is_dirty = self._is_dirty, False

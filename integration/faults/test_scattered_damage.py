@@ -10,7 +10,6 @@ import pytest
 from integration.faults.kept_queue import MESSAGES, fill, has_all, tag, wait_healed
 from integration.harness import PROGRAM, READY_S_MAX, Cluster, wait_for
 from integration.helpers.disk_damage import (
-    checkpoint_position,
     flip_bodies,
     flip_checkpoint,
     store_of,
@@ -96,20 +95,6 @@ def test_majority_without_definitions_deletes_no_queue(filled: Cluster) -> None:
     assert result.returncode == 0, result.stderr
     filled.wait_ready([one])
     assert has_all(one)
-
-
-def test_scrub_has_only_the_damaged_replica_copied(tmp_path: Path) -> None:
-    with Cluster(tmp_path, settings={"shards": 1, "scrub_bytes_per_s_max": "4GiB"}) as cluster:
-        fill(cluster, 1)  # with more, the idle shard would write a checkpoint, and so heal its row
-        one = cluster.nodes[0]
-        one.stop()
-        row = checkpoint_position(one, 1)
-        cluster.restart(one)
-        assert flip_bodies(one, [row])
-        one.api("POST", "cluster/disks/scrub", {"names": ["n1"]})
-        assert wait_for(lambda: "supply 1 of its groups and 0 of its" in one.log(), READY_S_MAX)
-        wait_healed(cluster)
-        assert has_all(one, 1)
 
 
 def test_peers_of_the_last_release_refill_a_replica(tmp_path: Path) -> None:

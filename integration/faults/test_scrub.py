@@ -7,7 +7,7 @@ import pytest
 
 from integration.backup.commands import api_url, succeed
 from integration.harness import Cluster, Node, wait_for
-from integration.helpers.disk_damage import flip_bodies, store_of
+from integration.helpers.disk_damage import checkpoint_position, flip_bodies, store_of
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 from tests.storage.damage import flip, flip_all
@@ -64,24 +64,45 @@ def test_flipped_bits_in_messages_that_nobody_reads_are_repaired_within_one_pass
 
 
 @pytest.mark.long
-def test_store_is_rebuilt_only_from_peers_that_have_proved_theirs(tmp_path: Path) -> None:
+def test_damaged_stores_are_rebuilt_in_turn_once_a_peer_has_proved_its_own(tmp_path: Path) -> None:
     with Cluster(tmp_path, settings=SETTINGS, name="scrubbed-cluster") as cluster:
-        one, two, _ = cluster.nodes
+        one, two, three = cluster.nodes
         publish(one, BODIES[:50])
-        for node in (one, two):
+        for node in cluster.nodes:
             flip_row(node)
         one.api("POST", "cluster/disks/scrub", {"names": ["n1"]})
         assert wait_for(
-            lambda: all("has damage too" in damage_of(node) for node in (one, two)), WAIT_S_MAX, 0.5
+            lambda: all("has damage too" in damage_of(node) for node in cluster.nodes), WAIT_S_MAX, 0.5
         )
         publish(one, BODIES[50:])
         assert not any("resyncs" in node.log() for node in cluster.nodes)
-        flip_row(two, is_undone=True)
-        assert wait_for(lambda: "have recovered" in one.log().partition("resyncs")[2], WAIT_S_MAX)
+        flip_row(three, is_undone=True)
+        assert wait_for(
+            lambda: all("have recovered" in node.log().partition("resyncs")[2] for node in (one, two)),
+            WAIT_S_MAX,
+        )
         cluster.wait_ready()
         with connected(one) as channel:
             assert channel.take("kept", len(BODIES), 20) == BODIES
-        assert "resyncs" not in two.log() and not damage_of(one)
+        assert "resyncs" not in three.log() and not damage_of(one) and not damage_of(two)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_checkpoint_that_is_damaged_on_all_nodes_is_written_again(tmp_path: Path, nodes: int) -> None:
+    with Cluster(tmp_path, nodes=nodes, settings=SETTINGS) as cluster:
+        one = cluster.nodes[0]
+        publish(one, BODIES)
+        move_into_lmdb(cluster, *cluster.nodes)
+        for node in cluster.nodes:
+            assert flip_all(store_of(node) / "data.mdb", checkpoint_position(node, 1))
+
+        assert succeed("disks", "scrub", "--url", api_url(one)).count("now repaired\n") == nodes
+
+        move_into_lmdb(cluster, *cluster.nodes)
+        assert all("from memory" in node.log() and "resyncs" not in node.log() for node in cluster.nodes)
+        with connected(one) as channel:
+            assert channel.take("kept", len(BODIES), 20) == BODIES
 
 
 @pytest.mark.long

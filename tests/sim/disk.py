@@ -18,7 +18,7 @@ FRESH = HardState(0, 0, 0)
 class Damaged(DamagedRow):
     """As the store would raise it."""
 
-    def __init__(self, group: int, index: int) -> None:
+    def __init__(self, group: int, index: int | None) -> None:
         super().__init__(f"group {group} index {index}")
         self.group, self.index = group, index
 
@@ -37,6 +37,7 @@ class GroupImage:
     rows: dict[bytes, bytes] = field(default_factory=dict)
     damaged: dict[int, None] = field(default_factory=dict)  # entries whose rows cannot be read
     hollow_only: set[int] = field(default_factory=set)  # damaged rows of the log that have a hollow copy
+    is_checkpoint_damaged: bool = False
 
     def copy(self) -> "GroupImage":
         """An independent image; entries are shared, they never change."""
@@ -51,6 +52,7 @@ class GroupImage:
             dict(self.rows),
             dict(self.damaged),
             set(self.hollow_only),
+            self.is_checkpoint_damaged,
         )
 
     def write(self, write: GroupWrite) -> None:
@@ -98,7 +100,7 @@ class GroupImage:
         if not meta.index:
             self.live.clear()
         self.damaged = {index: None for index in self.damaged if index in self.live}
-        self.rows = dict(write.install_rows)
+        self.rows, self.is_checkpoint_damaged = dict(write.install_rows), False
         self.snapshot = meta
         self.compacted = self.last = meta.index
         self.compacted_term = meta.term
@@ -107,7 +109,7 @@ class GroupImage:
         assert self.snapshot.index <= meta.index <= self.last
         self.snapshot = meta
         if DELETE_ALL_ROWS in rows[:1]:
-            self.rows = {}
+            self.rows, self.is_checkpoint_damaged = {}, False
         for key, value in rows:
             if value is None:
                 self.rows.pop(key, None)
@@ -183,6 +185,11 @@ class DiskView:
     def snapshot_meta(self) -> SnapshotMeta:
         meta, first = self._image.snapshot, self._disk.first_versions.get(self._group)
         return meta if meta.index or first is None else meta._replace(machine_version=first)
+
+
+def _until_damage(group: int, rows: list[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    yield from rows
+    raise Damaged(group, None)
 
 
 def is_deletion(write: GroupWrite) -> bool:
@@ -288,7 +295,9 @@ class Disk:
     def has_damage(self) -> bool:
         """Whether rows here cannot be read."""
         return any(
-            image.damaged or max(image.hollow_only, default=0) > image.compacted
+            image.damaged
+            or image.is_checkpoint_damaged
+            or max(image.hollow_only, default=0) > image.compacted
             for image in self.durable.values()
         )
 
@@ -296,6 +305,11 @@ class Disk:
         """The disk changes a bit in the row of an entry."""
         for images in (self.durable, self.images):
             images[group].damaged[index] = None
+
+    def damage_checkpoint(self, group: int) -> None:
+        """The disk changes a bit in the last row of a checkpoint."""
+        for images in (self.durable, self.images):
+            images[group].is_checkpoint_damaged = True
 
     def empty(self, group: int, first: Configuration) -> None:
         """What node/storage/rebuild.py does to a damaged replica. The mark and the other groups stay."""
@@ -348,7 +362,8 @@ class Disk:
         return max(self.stored_below(group, index), default=0)
 
     def rows(self, group: int) -> Iterator[tuple[bytes, bytes]]:
-        return iter(sorted(self.images[group].rows.items()))
+        rows = sorted(self.images[group].rows.items())
+        return _until_damage(group, rows[:-1]) if self.images[group].is_checkpoint_damaged else iter(rows)
 
     def rows_after(self, group: int, key: bytes, bytes_max: int) -> list[tuple[bytes, bytes]]:
         return [row for row in self.rows(group) if row[0] > key][:3]

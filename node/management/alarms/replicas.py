@@ -55,6 +55,11 @@ def check_overdue_repairs(context: AlarmContext) -> Iterator[Finding]:
         messages = _affected_queues(context, dict.fromkeys([(one.group, one.index) for one in overdue]))
         problem = "messages are corrupt on this node's disk, and consumers are blocked: " + messages + ";"
         remedy = _intact_copy_remedy(context, sorted({node for one in overdue for node in one.away}))
+        if all(one.awaits_rebuild for one in overdue):
+            remedy = (
+                "this node rebuilds its replica once the others have a majority and the state without it: "
+                "start any nodes that are down; if that does not help, see docs/operations/recovery.md"
+            )
         yield Finding(problem, remedy, min(one.since_ms for one in overdue))
 
 

@@ -1,7 +1,7 @@
 """Repairs what the scrubber has found in the store of a serving node.
 
-An entry comes from another replica, and a file of the WAL is flushed and filled anew. Other damage needs a rebuild of
-the store. The node still serves from its memory, so it gives its store up only when the peers have proved theirs.
+A file of the WAL is flushed and filled anew. All else goes to cluster/repair/, which decides on it. This module adds
+what only the shell knows: whether a repair has reached the disk, the room for a rebuild, and the scrubs of the peers.
 """
 
 import asyncio
@@ -10,11 +10,13 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
 from cluster.multiraft.host import Host
+from cluster.repair.decision import Copy
 from node.management.queries import Queries
 from node.management.scrubs import Scrub, ask_scrub
 from node.storage.allocation import available_bytes
 from node.storage.environment import Environment
 from node.storage.errors import ConfinedDamage, DamagedStore
+from node.storage.lmdb import schema
 from node.storage.quarantine import quarantined
 from node.storage.scrub.segments import SEGMENT_NAMES
 from node.storage.scrub.state import Damage, DamageKind
@@ -22,6 +24,10 @@ from node.storage.writer import Writer
 
 ORPHAN_DAMAGE_S_MAX = 600
 """A damaged entry that no group needs is soon trimmed. One that stays may be a needed one whose key has changed."""
+REWRITES_MAX = 3
+"""A damaged row that outlasts so many rewrites of its replica needs a rebuild."""
+REWRITE_INTERVAL_S = 20
+"""The time that a rewrite has to reach LMDB."""
 ENTRY_PAUSE_S = 0.01
 """Between the repairs of two entries, each of which may have megabytes."""
 SPARE_BYTES = 512 << 20
@@ -57,27 +63,29 @@ class NodeRepairs:
         self._wake = wake
         self.verdict: type[DamagedStore] = DamagedStore
         self._orphan_damage_since_s: dict[Damage, float] = {}  # since when
+        self._rewrites_s: dict[Damage, list[float]] = {}  # when each was requested
         self._peer_scrubs_since_s: float | None = None  # a peer's pass counts if it has begun later
 
     async def attempt(self, damages: Sequence[Damage]) -> str:
         segments = [SEGMENT_NAMES.index(each.part) for each in damages if each.harm is DamageKind.SEGMENT]
         may_write = all(each.harm is not DamageKind.FILE for each in damages)
         await self._blank_journal_segment(segments[0] if segments and may_write else None)
-        if may_write:
-            entries = [each for each in damages if each.harm is DamageKind.ENTRY]
-            await self._rewrite_entries(entries)
-            if (entries or segments) and not self._environment.space.stalled:
-                self._writer.flush_soon()  # the scrubber looks for the repaired entries in LMDB
         lasting = [each for each in damages if each.harm in (DamageKind.ROW, DamageKind.FILE)]
+        if may_write:
+            await self._rewrite_entries([each for each in damages if each.harm is DamageKind.ENTRY])
+            lasting = self._rewrite_rows(lasting)
+            if len(lasting) < len(damages) and not self._environment.space.stalled:
+                self._writer.flush_soon()  # the scrubber looks for the repairs in LMDB
         lasting += [
             each
             for each, since_s in self._orphan_damage_since_s.items()
             if time.monotonic() - since_s > ORPHAN_DAMAGE_S_MAX
         ]
+        self._host.health.set_damaged(is_damaged=bool(lasting))
         if lasting:
             return await self._request_resync(lasting[0])
         self._peer_scrubs_since_s = None
-        if segments:
+        if segments or self._rewrites_s:
             return "the repair waits for a flush: make sure that the disk has space"
         return (
             "no other node has given an intact copy so far: start any that are down, "
@@ -100,20 +108,29 @@ class NodeRepairs:
             await asyncio.sleep(ENTRY_PAUSE_S)
         self._orphan_damage_since_s = strays
 
+    def _rewrite_rows(self, rows: Sequence[Damage]) -> list[Damage]:
+        """Returns those that no rewrite removes."""
+        self._rewrites_s = {each: self._rewrites_s.get(each, []) for each in rows}
+        groups, now_s, lasting = self._host.groups, time.monotonic(), []
+        waiting = {gid for gid, group in groups.items() if group.compactor.is_damaged}
+        for damage, times_s in self._rewrites_s.items():
+            group = groups.get(schema.group_of(damage.key)) if damage.part in ("rows", "groups") else None
+            if group is None:
+                lasting.append(damage)
+            elif group.id in waiting or self._environment.space.stalled:
+                times_s[-1:] = [now_s]
+            elif not times_s or now_s - times_s[-1] >= REWRITE_INTERVAL_S:
+                if len(times_s) >= REWRITES_MAX:
+                    lasting.append(damage)
+                    continue
+                times_s.append(now_s)
+                self._wake()
+                group.compactor.note_damage()
+        return lasting
+
     async def _request_resync(self, damage: Damage) -> str:
-        if (
-            obstacle := self._own_resync_blocker()
-            or await self._peers_resync_blocker()
-            or self._own_resync_blocker()
-        ):
+        if obstacle := self._own_resync_blocker() or await self._ask_peers_for_resync(damage):
             return f"this node serves, but may fail or not start again, and {obstacle}"
-        self._wake()
-        self._host.idle_mode.note_activity()
-        lock = self._host.consistency_check.resync_lock
-        if not lock.reason:  # else a replica may have diverged, which no checksum of a row shows
-            lock.reason = f"the scrub has found damage in {damage.text}"
-            if damage not in self._orphan_damage_since_s:  # a copy would have that one again
-                self.verdict = ConfinedDamage
         return "this node rebuilds its store as soon as all others agree: keep them running"
 
     def _own_resync_blocker(self) -> str | None:
@@ -131,27 +148,41 @@ class NodeRepairs:
             return "its disk has no room for a rebuild: add space, or replace the node"
         return None
 
-    async def _peers_resync_blocker(self) -> str | None:
-        """A peer would meet its own damage only while it rebuilds this node, and then two stores would be gone."""
+    async def _ask_peers_for_resync(self, damage: Damage) -> str | None:
+        """Returns what stands in the way."""
         since_s = self._peer_scrubs_since_s = self._peer_scrubs_since_s or time.monotonic()
-        obstacles = await asyncio.gather(
-            *[self._resync_blocker_at(node, since_s) for node in self._host.peers]
-        )
-        return next(filter(None, obstacles), None)
+        nodes = list(self._host.peers)
+        answers = await asyncio.gather(*[self._scrub_at(node, since_s) for node in nodes])
+        if obstacle := self._own_resync_blocker():
+            return obstacle
+        self._wake()
+        self._host.idle_mode.note_activity()
+        # With another reason, a replica may have diverged, which no checksum of a row shows.
+        is_only_reason = not self._host.consistency_check.resync_lock.reason
+        scrubbed = {node: copy for node, (copy, _) in zip(nodes, answers, strict=True)}
+        if not self._host.store_repair.request_rebuild(
+            f"the scrub has found damage in {damage.text}", scrubbed
+        ):
+            texts = [text for kind in (Copy.UNKNOWN, Copy.DAMAGED) for copy, text in answers if copy is kind]
+            return texts[0] if texts else "it is rebuilt once all other nodes have their data: wait for that"
+        if is_only_reason and damage not in self._orphan_damage_since_s:  # a copy would have that one again
+            self.verdict = ConfinedDamage
+        return None
 
-    async def _resync_blocker_at(self, node: int, since_s: float) -> str | None:
+    async def _scrub_at(self, node: int, since_s: float) -> tuple[Copy, str]:
+        """What a peer's scrub has shown, and what to say if the rebuild waits for that peer."""
         member = self._host.roster.members.get(node)
         name = member.name if member is not None else f"node {node}"
         status = await ask_scrub(self._queries, node, name, Scrub())
         if status.error:
-            return f"its rebuild waits for a scrub of {name}: {status.error}"
+            return Copy.UNKNOWN, f"its rebuild waits for a scrub of {name}: {status.error}"
         if status.unrepaired:
-            return (
-                f"it is not rebuilt while {name} has damage too: if that lasts, "
-                "move the messages to another cluster, or restore a backup"
+            return Copy.DAMAGED, (
+                f"it is not rebuilt until undamaged nodes lead its shards, as {name} has damage too: "
+                "if that lasts, move the messages to another cluster, or restore a backup"
             )
         if status.state == "idle":
             if status.began_ago_ms is not None and status.began_ago_ms <= 1000 * (time.monotonic() - since_s):
-                return None
+                return Copy.INTACT, ""
             await ask_scrub(self._queries, node, name, Scrub(begins=True))
-        return f"it rebuilds its store once {name} has ended a scrub: wait for that"
+        return Copy.UNKNOWN, f"it rebuilds its store once {name} has ended a scrub: wait for that"

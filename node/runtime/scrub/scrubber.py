@@ -98,6 +98,16 @@ class Scrubber:
         self._retry_soon()
         self._pass_requested.set()
 
+    def on_rewrite(self, group: int) -> None:
+        """If a reader has met the damage, only a pass shows how far it goes."""
+        logger.warning(
+            "the checkpoint of group %d in %s is damaged, and is written again from memory: check the disk",
+            group,
+            self.environment.path,
+        )
+        if self._interval_ms and not self._state.damages:
+            self.begin()
+
     def status(self) -> ScrubStatus:
         state, now_ms = self._state, _now_ms()
         return ScrubStatus(

@@ -132,6 +132,7 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
 def led_group(gid: int, live: int = 1_000) -> Mock:
     """Member 4 lacks two entries."""
     group = Mock(id=gid, compactor=Mock(is_writing=False, checkpoint=Mock(index=5_000)))
+    group.compactor.is_damaged = False
     group.raft.progress = {4: Mock(match_index=4_998)}
     group.machine = Mock(is_counting=False, live=lambda: range(live))
     return group

@@ -39,7 +39,7 @@ def a_promise_binds_nobody(patch: Patch) -> None:
 
 def a_leader_stays_at_a_broken_link(patch: Patch) -> None:
     """The node at the other end has no leader."""
-    patch.setattr(LeaderBalancer, "avoid_broken_links", lambda balance, now_ms: None)
+    patch.setattr(LeaderBalancer, "yield_to_fitter_voters", lambda balance, now_ms: None)
 
 
 def a_node_that_is_cut_off_keeps_its_clients(patch: Patch) -> None:

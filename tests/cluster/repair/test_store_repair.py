@@ -1,0 +1,77 @@
+"""Running nodes repair their damage by the least step, and give up nothing that their group needs."""
+
+import pytest
+
+from cluster.repair.decision import Copy
+from cluster.replication.envelope import ResyncVote
+from tests.cluster.multiraft.hosts import ListMachine
+from tests.cluster.repair import scenes
+from tests.cluster.repair.scenes import GROUP, LATE, Damaged, small_limits  # noqa: F401
+
+
+def test_leader_that_cannot_read_its_snapshot_writes_it_again() -> None:
+    copy = scenes.Copy({}, entries=20)
+    disk = copy.world.nodes[copy.leader()].disk
+    keys = set(disk.durable[GROUP].rows)
+    for node in (1, 2):
+        copy.world.nodes[node].disk.damage_checkpoint(GROUP)
+    copy.world.start(LATE)
+    copy.finish()
+    assert not disk.has_damage and keys <= set(disk.durable[GROUP].rows)
+
+
+def test_store_goes_only_when_no_damaged_peer_leads(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Damaged(monkeypatch)
+    cluster.world.start(3)
+    cluster.run(3_000)
+    repair, scrubbed = cluster.hosts[1].store_repair, {2: Copy.DAMAGED, 3: Copy.INTACT}
+    assert not repair.request_rebuild("damage", scrubbed)
+    for node in (1, 2):
+        cluster.hosts[node].health.set_damaged(is_damaged=True)
+    cluster.run(8_000)
+    assert all(group.leads for group in cluster.hosts[3].groups.values())
+    assert not repair.request_rebuild("damage", {2: Copy.DAMAGED})
+    assert repair.request_rebuild("damage", scrubbed)
+
+
+def test_member_whose_last_entry_is_damaged_can_be_elected(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Damaged(monkeypatch)
+    cluster.run(3_000)
+    for node in (1, 2):
+        cluster.hosts[node].groups[GROUP].compactor.request_checkpoint()
+    cluster.run(1_000)
+    for node in (1, 2):
+        cluster.world.crash(node)
+        disk = cluster.world.nodes[node].disk
+        disk.damage(GROUP, disk.durable[GROUP].last)
+        cluster.world.start(node)
+    cluster.run(3_000)
+    assert cluster.hosts[1].groups[GROUP].leader
+
+
+def stuck_at_an_entry(monkeypatch: pytest.MonkeyPatch, *nodes: int) -> tuple[Damaged, list[int]]:
+    """These nodes must apply an entry that is damaged on all. The list gets those that give up their replicas."""
+    cluster, given_up = Damaged(monkeypatch, ListMachine), list[int]()
+    cluster.world.on_damage = lambda sim: given_up.append(sim.id)
+    cluster.damage(1, 2, 3)
+    for node in nodes:
+        cluster.world.crash(node)
+        cluster.world.start(node)
+    return cluster, given_up
+
+
+def test_one_of_two_stuck_replicas_goes_when_the_third_has_saved_its_state(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster, given_up = stuck_at_an_entry(monkeypatch, 2, 3)
+    cluster.run(5_000)
+    assert given_up == [2]
+    assert cluster.world.nodes[1].disk.durable[GROUP].snapshot.index >= cluster.index
+
+
+def test_stuck_replica_stays_while_a_peer_may_rebuild_its_store(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, given_up = stuck_at_an_entry(monkeypatch, 3)
+    cluster.run(400)
+    cluster.hosts[3].messenger.receive(2, ResyncVote(is_consent=False))
+    cluster.run(5_000)
+    assert not given_up and [each.awaits_rebuild for each in cluster.hosts[3].repair.overdue()] == [True]
