@@ -19,6 +19,7 @@ from tests.sim.mutants import (
     backups,
     books,
     clocks,
+    damage,
     dedup,
     delivery_limits,
     disks,
@@ -72,6 +73,7 @@ MUTANTS = {
     "members": [*members.MUTANTS, *relay.MOVE_MUTANTS],
     "stale": partitions.STALE_NODE_MUTANTS,
     "old-disk": disks.OLDER_DISK_MUTANTS,
+    "damage": damage.MUTANTS,
     "outage": members.OUTAGE_MUTANTS,
     "removed": members.REMOVED_NODE_MUTANTS,
     "stall": stalls.MUTANTS,
@@ -196,6 +198,7 @@ RUNS = {
         for name in ("streams", "groups", "limits", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
     "republishing": _failure_of("republishing"),
+    "damage": _failure_of("damage"),
     "relay": _relay_failure,
     "backup": _failure_of("backups"),
     "rollback": lambda seed: disasters.tell(disasters.Rollback, seed).failure,

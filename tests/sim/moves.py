@@ -198,7 +198,8 @@ class Moves(Part):
             return
         self._steps.add(step)
         self.run.world.note(f"n{sim.id}", "move", name, step)
-        if self.run.is_failing and self._chance.random() < self._crash_ratio:
+        may_crash = self.run.is_failing and "spared stores" not in self.run.traits  # see faults/damage.py
+        if may_crash and self._chance.random() < self._crash_ratio:
             victim = self._chance.choice((sim.id, self._chance.choice(list(self.run.world.nodes))))
             self.run.changes[f"crashes at {name}"] += 1
             self.run.world.after(self._chance.choice((0, 0, 1, 5)), lambda: self._crash(victim))

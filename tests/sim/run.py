@@ -213,7 +213,7 @@ class Run:
             self.actors += part.cast()
         for part in self.parts:
             part.begin()
-        self.faults = Faults(self)
+        self.faults = Faults(self, spares_stores="spared stores" in self.traits)
         for part in self.parts:
             part.play()
         self._quiesce()

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from tests.sim import recovery, swarm
 from tests.sim.backups import Backups, Relay
+from tests.sim.faults.damage import Damage
 from tests.sim.faults.rebuilds import Rebuilds
 from tests.sim.features import chosen
 from tests.sim.features.key_order import KeyOrder
@@ -158,6 +159,18 @@ def rebuilds(seed: int, mode: str = "safety") -> Run:
     return run
 
 
+def damage(seed: int, mode: str = "safety") -> Run:
+    run = Run(seed, mode, has_fixed_members=True, nodes=3, traits={"spared stores"})
+    limits = run.limits
+    limits.faults |= dict.fromkeys(
+        ("crash", "crash_mid_turn", "crash_all", "sync_fails", "lose_disk", "old_disk"), 0
+    )
+    limits.actor_ms, limits.fault_ms = max(limits.actor_ms, 100), max(limits.fault_ms, 400)
+    run.parts = [*_plain(run), *chosen(run)[:2], *([] if seed % 3 else [Moves(run)])]
+    run.parts += [Damage(run), Play(run, ms=2_500, quiet_ms=500)]
+    return run
+
+
 class Workload(NamedTuple):
     """`run` takes a seed, one of `modes`, and whether to keep the whole trace."""
 
@@ -187,6 +200,7 @@ WORKLOADS: dict[str, Workload] = {
     "links": _mix("a chain of shovels in two clusters", links),
     "republishing": _mix("workers publish their jobs again, through wait queues and links", republishing),
     "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),
+    "damage": _mix("damage on several nodes at once, beside lost disks", damage),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(
         "a standby follows, and is promoted; every tenth seed has a recovery or a rollback",

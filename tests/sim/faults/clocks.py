@@ -27,6 +27,7 @@ class Clocks:
         nodes = range(1, run.node_count + 1)
         # Among fewer than three clocks, no majority outvotes a wrong one. A cluster that changes may shrink to that.
         self.are_all_wrong = run.node_count < 3 or rng.random() < ALL_WRONG
+        self.are_all_wrong &= "spared stores" not in run.traits  # `set_right` ends processes: see damage.py
         self.wrong = list(nodes) if self.are_all_wrong else [rng.choice(nodes)]
         error_ms = 0 if run.is_calm else rng.choice(ERRORS_MS)
         self.walls_ms = {node: error_ms if node in self.wrong else 0 for node in nodes}

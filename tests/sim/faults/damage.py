@@ -1,0 +1,215 @@
+"""Damage on several nodes at once, beside lost disks. Each group keeps enough for a repair, and must get it.
+
+This part also stands in for the shells that find damage: the scrubber and the start. Like them, it leaves each
+decision to cluster/repair/.
+"""
+
+import random
+import sys
+from functools import partial
+
+from cluster.membership.placement import first_configuration_of
+from cluster.repair import decision, terms
+from cluster.repair.decision import Copy, Extent, Situation, Step
+from cluster.replication.turn import Turn
+from tests.node.parts import groups_of, health_of, host_of
+from tests.sim.checks.history import Violation
+from tests.sim.disk import Damaged, GroupImage
+from tests.sim.part import Part
+from tests.sim.world import SimNode
+
+SCRUB_MS = (300, 2_000)
+"""Between two passes. With the longer time, a reader mostly finds the damage first."""
+REPAIR_MS_MAX = 40_000
+
+
+class Damage(Part):
+    """Strikes whenever all stores are whole. No other fault may end a process: a start can cost a damaged replica."""
+
+    def begin(self) -> None:
+        run = self.run
+        self._chance = random.Random(f"damage of {run.seed}")
+        self._sims = list(run.world.nodes.values())
+        self._strikes = run.seed
+        self._scrub_ms = self._chance.choice(SCRUB_MS)
+        self._broken_stores: set[int] = set()  # the nodes whose damage no write removes
+        self._is_settled = False
+        run.world.on_turn.append(self._on_turn)
+
+    def play(self) -> None:
+        world = self.run.world
+        world.on_damage = self._rebuild_replica
+        world.after(0, self._strike)
+        world.after(self._scrub_ms, self._scrub)
+
+    def settle(self) -> None:
+        self.run.until(self._is_whole, "all damage is repaired", REPAIR_MS_MAX)
+        self._is_settled = True
+
+    def _is_whole(self) -> bool:
+        is_down = any(sim.process is None for sim in self._sims)
+        return not (is_down or self._broken_stores or self.run.faults.budget.ill())
+
+    # -- faults ----------------------------------------------------------------------------------------
+
+    def _strike(self) -> None:
+        if not self.run.is_failing:
+            return
+        if self._is_whole():
+            kinds = (
+                self._beside_lost_disk,
+                self._on_stopped_nodes,
+                self._in_same_entries,
+                self._in_two_stores,
+            )
+            kinds[self._strikes % len(kinds)](*self._chance.sample(self._sims, 3))
+            self._strikes += 1
+        self.run.world.after(self._chance.randint(1, 300), self._strike)
+
+    def _beside_lost_disk(self, lost: SimNode, worse: SimNode, other: SimNode) -> None:
+        self.run.changes["damage beside a lost disk"] += 1
+        for sim in (worse, other):
+            for group in sim.disk.durable:
+                if self._chance.random() < 0.7:
+                    sim.disk.damage_checkpoint(group)
+        for group, image in worse.disk.durable.items():
+            self._damage_entries(worse, group, min(_committed(image), _committed(other.disk.durable[group])))
+        self._replace_store(lost)
+
+    def _on_stopped_nodes(self, *sims: SimNode) -> None:
+        """Each group is hit on one node, anywhere."""
+        self.run.changes["damage on stopped nodes"] += 1
+        for sim in sims:
+            self.run.world.crash(sim.id)
+        for group in self.run.model.groups:
+            sim = self._chance.choice(sims)
+            if self._chance.random() < 0.2:
+                sim.disk.damage_checkpoint(group)
+            image = sim.disk.durable[group]
+            self._damage_entries(sim, group, image.last)
+            for index, _ in _term_starts(image):
+                if self._chance.random() < 0.3:
+                    sim.disk.damage(group, index)
+        for sim in sims:
+            self._restart(sim)
+
+    def _in_same_entries(self, whole: SimNode, *sims: SimNode) -> None:
+        """Two nodes must apply an entry again, of which the third has only the effect."""
+        for sim in sims:
+            self.run.world.crash(sim.id)
+        for group, replica in groups_of(self.run.cluster.cores[whole.id]).items():
+            images, live = [sim.disk.durable[group] for sim in sims], replica.machine.live()
+            first = max(image.snapshot.index for image in images) + 1
+            fitting = [
+                index
+                for index in range(first, min(replica.applied, *map(_committed, images)))
+                if index not in live and images[0].term(index - 1) == images[0].term(index + 1)
+            ]
+            if fitting:
+                self.run.changes["entries damaged on all nodes"] += 1
+                index = self._chance.choice(fitting)
+                for sim in (whole, *sims):
+                    if index in sim.disk.images[group].log:
+                        sim.disk.damage(group, index)
+        for sim in sims:
+            self._restart(sim)
+
+    def _in_two_stores(self, other: SimNode, *sims: SimNode) -> None:
+        self.run.changes["damage in two stores"] += 1
+        self._broken_stores |= {sim.id for sim in sims}
+        other.disk.damage_checkpoint(self._chance.choice(list(other.disk.durable)))
+
+    def _damage_entries(self, sim: SimNode, group: int, last: int) -> None:
+        image = sim.disk.images[group]
+        rows = sorted(index for index in {*image.log, *image.live} if index <= last)
+        for index in self._chance.sample(rows, min(len(rows), self._chance.choice((0, 1, 3, 10)))):
+            sim.disk.damage(group, index)
+
+    # -- the shells ------------------------------------------------------------------------------------
+
+    def _scrub(self) -> None:
+        world, running = self.run.world, self.run.cluster.running()
+        scrubbed = {
+            node: Copy.DAMAGED
+            if node in self._broken_stores or world.nodes[node].disk.has_damage
+            else Copy.INTACT
+            for node in running
+        }
+        for node in [node for node in running if scrubbed[node] is Copy.DAMAGED]:
+            sim, core = world.nodes[node], self.run.cluster.cores[node]
+            world.rouse(sim)
+            host = host_of(core)
+            host.idle_mode.note_activity()
+            for group, replica in groups_of(core).items():
+                image = sim.disk.images[group]
+                if image.is_checkpoint_damaged:
+                    replica.compactor.note_damage()
+                for index in list(image.damaged):
+                    host.repair.rewrite(group, index)
+            if node in self._broken_stores:
+                health_of(core).set_damaged(is_damaged=True)
+                host.store_repair.request_rebuild("damage", scrubbed)
+            world.wake(sim)
+        if not self._is_settled:
+            world.after(self._scrub_ms, self._scrub)
+
+    def _on_turn(self, sim: SimNode, turn: Turn) -> None:
+        if turn.resync:
+            self.run.changes["rebuilt stores"] += 1
+            self._replace_store(sim)
+
+    def _replace_store(self, sim: SimNode) -> None:
+        self._broken_stores.discard(sim.id)
+        self.run.world.crash(sim.id)
+        self.run.cluster.resync(sim)
+        self._restart(sim)
+
+    def _rebuild_replica(self, sim: SimNode) -> None:
+        damage = sys.exception()  # the world calls this while it handles that
+        assert isinstance(damage, Damaged)
+        self.run.changes["replicas rebuilt for an entry"] += 1
+        self.run.world.crash(sim.id)
+        self._empty(sim, damage.group)
+        self._restart(sim)
+
+    def _restart(self, sim: SimNode) -> None:
+        for group, image in list(sim.disk.durable.items()):
+            if image.is_checkpoint_damaged or image.damaged:
+                situation = Situation(extent=self._extent_in(image), peers=(Copy.UNKNOWN, Copy.UNKNOWN))
+                if decision.decide(situation) is Step.REBUILD_REPLICA:
+                    self.run.changes["replicas rebuilt at a start"] += 1
+                    self._empty(sim, group)
+        for group in self.run.model.groups:
+            if len(lacking := [each.id for each in self._sims if each.disk.lacks(group)]) > 1:
+                raise Violation("repair destroys a majority", f"g{group} is gone on {lacking}")
+        self.run.world.after(self._chance.choice((10, 200, 1_200)), partial(self.run.faults.start, sim.id))
+
+    def _extent_in(self, image: GroupImage) -> Extent:
+        indexes = range(image.compacted + 1, image.last + 1)
+        try:
+            starts = terms.infer_terms(
+                [None if index in image.damaged else image.term(index) for index in indexes],
+                compacted=(image.compacted, image.compacted_term),
+                committed=_committed(image),
+                current_term=image.hard_state.term,
+            )
+        except terms.EntryInDoubt:
+            return Extent.REPLICA
+        self.run.changes["inferred terms"] += sum(index in image.damaged for index in indexes)
+        if starts[1:] != _term_starts(image):
+            raise Violation("wrong term", f"{starts} is inferred")
+        return Extent.REPLICA if image.is_checkpoint_damaged else Extent.ENTRY
+
+    def _empty(self, sim: SimNode, group: int) -> None:
+        self.run.world.note(f"n{sim.id}", "loses its replica of", group)
+        sim.disk.empty(group, first_configuration_of(self.run.cluster.roster, group))
+        self.run.raft_checks.forgot(sim, [group])
+
+
+def _term_starts(image: GroupImage) -> list[tuple[int, int]]:
+    indexes = range(image.compacted + 1, image.last + 1)
+    return [(index, image.term(index)) for index in indexes if image.term(index) != image.term(index - 1)]
+
+
+def _committed(image: GroupImage) -> int:
+    return max(image.hard_state.commit, image.snapshot.index)
