@@ -18,6 +18,7 @@ from pathlib import Path
 from cluster.recovery.participant import recovery_epoch
 from cluster.replication import checkpoint, rollback, version
 from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT, Origins
+from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import ApplyContext
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Entry, EntryKind, HardState
@@ -27,7 +28,14 @@ from node.control.recovery import repairs, repeatable_commands
 from node.storage import fsync
 from node.storage.bit_flips import Poll
 from node.storage.environment import Environment
-from node.storage.errors import CorruptRow, DamagedStore, DiskFull, ReadError, StoreError, UnknownVersion
+from node.storage.errors import (
+    CorruptRow,
+    DamagedStore,
+    ReadError,
+    StoreError,
+    UnexplainedError,
+    as_store_error,
+)
 from node.storage.flusher import flush_records
 from node.storage.lmdb.decoder import END_KEY
 from node.storage.lmdb.row_checks import has_entries
@@ -35,6 +43,7 @@ from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantine
 from node.storage.rebuild import RebuildCancelled
 from node.storage.remains import Hole, RemainingLog, copy_remains
+from node.storage.roster_file import ROSTER_FILE
 
 logger = logging.getLogger(__name__)
 
@@ -93,7 +102,7 @@ def keep_remains(
     segment_bytes: int,
     poll: Poll,
 ) -> None:
-    """Replace the store. Raises LossNotAccepted, DiskFull, or DamagedStore if too little remains."""
+    """Replace the store. Raises LossNotAccepted, DamagedStore if too little remains, or another StoreError."""
     if len(roster.members) > 1:
         raise DamagedStore(f"{damage}, and the other processes of this node depend on that") from damage
     copy = store.with_name(f"{store.name}.rebuilding")
@@ -102,6 +111,7 @@ def keep_remains(
         with closing(open_copy(copy)) as environment:
             is_whole = _replay(environment)
             groups = [_survey(environment, group, holes, poll) for group in environment.groups()]
+            _require_no_peers(store, damage, groups[METADATA_GROUP], roster)
             for each in groups:
                 each.is_cut |= not is_whole
             if any(each.loss for each in groups):
@@ -111,9 +121,11 @@ def keep_remains(
             environment.close_and_drop_journal(environment.mark)
         LmdbStore(open_copy(copy)).environment.close()
         fsync.rename(copy, _replacement_path(store))
-    except (LossNotAccepted, DiskFull, ReadError, UnknownVersion, RebuildCancelled, OSError, MemoryError):
+    except (ReadError, RebuildCancelled, OSError, MemoryError):
         raise
     except Exception as error:  # damaged rows can cause any error
+        if not isinstance(failure := as_store_error(error, store), DamagedStore | UnexplainedError):
+            raise failure from failure.__cause__
         why = str(error).replace(str(copy), str(store))
         raise DamagedStore(
             why if why == str(damage) else f"{damage}, and the rest cannot be used ({why})"
@@ -167,6 +179,23 @@ def _survey(environment: Environment, group: int, holes: Sequence[Hole], poll: P
         is_cut=not has_checkpoint or lacks_end or index < log.committed or bool(log.indexes_after(index)),
         has_holes=any(has_entries(hole.table) for hole in holes),
     )
+
+
+def _require_no_peers(store: Path, damage: StoreError, metadata: _Remains, assumed: Roster) -> None:
+    """Without its roster file, a founder assumes its first roster. A member must never commit entries on its own."""
+    log, register = metadata.log, RosterRegister()
+    if metadata.has_checkpoint:
+        register.restore([value for key, value in log.rows() if key == checkpoint.ROSTER_ROW])
+    for entry in filter(None, map(log.intact, log.indexes_after(log.snapshot_meta().index))):
+        if entry.kind == EntryKind.ROSTER:
+            register.apply(entry.data)
+    stored = register.roster
+    if stored is not None and stored.revision > assumed.revision and len(stored.members) > 1:
+        names = ", ".join([member.name for member in stored.members.values()])
+        raise StoreError(
+            f"{damage}; {ROSTER_FILE} is lost or outdated, and the store has the members {names}: "
+            f"if other nodes serve, set seeds to them and move {store} away; otherwise restore a backup"
+        ) from damage
 
 
 def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains]) -> None:
@@ -231,7 +260,9 @@ def _rewrite(remains: _Remains, roster: Roster, poll: Poll, *, is_told: bool) ->
 def _entries_after_gap(remains: _Remains, roster: Roster, term: int) -> Iterator[tuple[int, int, bytes]]:
     """Kind, time and data. The sessions end first, so that none of their consumers takes a message."""
     log, ts, sequence = remains.log, remains.ts, 1
-    epoch = recovery_epoch(roster, term) | (rollback.DATA_LOSS_FLAG if remains.is_cut else 0)
+    # A group ignores a lower epoch than its last, and the flags of an earlier recovery outweigh any term.
+    epoch_min = (_last_epoch(remains, rollback.ORIGIN) | rollback.DATA_LOSS_FLAG) + 1
+    epoch = max(recovery_epoch(roster, term), epoch_min) | (rollback.DATA_LOSS_FLAG if remains.is_cut else 0)
     later, [node] = log.indexes_after(remains.index + 1), roster.members
     yield EntryKind.ORIGIN_GONE, ts, ORIGIN_GONE_LAYOUT.pack(node, _last_epoch(remains, node))
     for entry in filter(None, map(log.intact, later)):

@@ -6,7 +6,7 @@ from functools import cached_property, partial
 from itertools import count
 
 from node.storage.checksum import Buffer, matches
-from node.storage.environment import FORMAT, SHARED_TABLES
+from node.storage.environment import FORMAT, OLDER_FORMATS, SHARED_TABLES
 from node.storage.errors import CorruptRow
 from node.storage.lmdb import meta_table, schema
 from node.storage.lmdb.decoder import Cell, Table
@@ -60,7 +60,16 @@ class RowChecks:
         if (table, key) == (b"meta", meta_table.FORMAT):
             is_older = self._find(table, b"groups") is None
             return lambda value: is_older or (bytes(value).isdigit() and int(bytes(value)) >= FORMAT)
+        if table == b"meta" and self._has_older_format:
+            return lambda _: True
         return lambda value: matches(int.from_bytes(value[:4]), key, value[4:])
+
+    @cached_property
+    def _has_older_format(self) -> bool:
+        """Its meta rows have no checksums (migration.py)."""
+        cell = self._find(b"meta", meta_table.FORMAT)
+        is_named = cell is not None and cell.inline.decode(errors="replace") in OLDER_FORMATS
+        return is_named and self._find(b"meta", b"groups") is None
 
     @cached_property
     def _names(self) -> set[bytes]:
