@@ -24,10 +24,17 @@ SMALL_OBJECTS_MAX: Final = 32_768
 
 
 class Holder(StrEnum):
-    """What memory is used for. The values are labels of a metric, so they never change."""
+    """What memory is used for. The values are labels of a metric, so they never change.
+
+    A holder has one remedy, which frees all of it. State that no present remedy frees needs a holder of its own.
+    """
 
     QUEUES = auto()
     MESSAGE_INDEX = auto()
+    DELAYED_MESSAGES = auto()
+    DEAD_LETTERS = auto()
+    ACKED_MESSAGES = auto()
+    KEY_RATES = auto()
     UNACKED_MESSAGES = auto()
     CONSUMERS = auto()
     DEDUP_IDS = auto()
@@ -103,21 +110,25 @@ class Sizes:
         to_measure, to_count: what the survey has still to do.
     """
 
-    __slots__ = ("_shared", "_small", "by_holder", "largest", "to_count", "to_measure")
+    __slots__ = ("_latest", "_shared", "_small", "by_holder", "largest", "to_count", "to_measure")
 
     def __init__(self) -> None:
         self.by_holder: Counter[Holder] = Counter()
         self.largest: dict[Holder, tuple[int, int]] = {}
         self.to_measure: list[tuple[object, Holder]] = []
         self.to_count: deque[Iterator[None]] = deque()
+        self._latest: dict[Holder, tuple[int, int]] = {}  # like `largest`
         self._shared: set[int] = set()
         self._small: set[int] = set()
 
     def add(self, holder: Holder, size_bytes: int, *, uid: int = 0) -> None:
-        """`uid` is that of the queue which has these bytes, and no others of this holder."""
+        """`uid` is that of the queue which has these bytes. The parts of one queue must follow each other."""
         self.by_holder[holder] += size_bytes
-        if uid and size_bytes > self.largest.get(holder, (0, 0))[0]:
-            self.largest[holder] = (size_bytes, uid)
+        if uid and size_bytes:
+            before_bytes, before_uid = self._latest.get(holder, (0, 0))
+            own = self._latest[holder] = (size_bytes + before_bytes * (before_uid == uid), uid)
+            if own[0] > self.largest.get(holder, (0, 0))[0]:
+                self.largest[holder] = own
 
     def is_new(self, shared: object) -> bool:
         """Whether this is the first of the owners of an object to ask. That one counts it."""

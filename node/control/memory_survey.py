@@ -103,7 +103,9 @@ class Survey:
         if way is _SizingMethod.ASK:
             each.count_memory(self.sizes)
             return
-        holder = own_holder or holder
+        # The messages of a transaction wait for its commit, and not for a disk.
+        if own_holder and not (holder is Holder.TRANSACTIONS and own_holder is Holder.PUBLISHING):
+            holder = own_holder
         self.sizes.by_holder[holder] += int(_allocated_bytes(each) * share)
         if way is _SizingMethod.OBJECT:
             if kind is _CACHED_FUNCTION_TYPE and _is_global(each):

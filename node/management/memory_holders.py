@@ -33,6 +33,22 @@ WAIT_S_MAX: Final = 0.5
 LABELS_AND_ADVICE: Final = {
     Holder.QUEUES: ("queues", "delete unused queues"),
     Holder.MESSAGE_INDEX: ("the index of messages", "consume or purge messages, or truncate streams"),
+    Holder.DELAYED_MESSAGES: (
+        "delayed messages and retries",
+        "wait until they are due, or delete them with `warren remove --state delayed --all`",
+    ),
+    Holder.DEAD_LETTERS: (
+        "dead letters that wait for their targets",
+        "make room in their target queues, or drop them by changing x-dead-letter-strategy to at-most-once",
+    ),
+    Holder.ACKED_MESSAGES: (
+        "acknowledged messages that are kept for replay",
+        "drop them with `warren replay --drop`",
+    ),
+    Holder.KEY_RATES: (
+        "keys that have used their delivery rate",
+        "raise x-key-delivery-rate with `warren queues change` or in its policy, which resets the rates of all keys",
+    ),
     Holder.UNACKED_MESSAGES: (
         "unacknowledged messages",
         "lower the prefetch of their consumers, or close these",

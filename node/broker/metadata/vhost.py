@@ -128,7 +128,7 @@ class Vhost:
 
     def invalidate_routes(self) -> None:
         """Drop all cached routes, here and in the sessions, as after a policy change."""
-        self._clear_route_cache()
+        self.clear_route_cache()
         self._routes_version.increment()
 
     def set_storage_quota(self, *, is_needed: bool) -> None:
@@ -332,7 +332,7 @@ class Vhost:
     def _cache_route(self, node: ExchangeNode, key: str, route: tuple[QueueRecord, ...]) -> None:
         weight = len(route) + 4
         if self._cache_weight + weight > ROUTE_CACHE_WEIGHT_MAX:
-            self._clear_route_cache()
+            self.clear_route_cache()
         node.routes[key] = route
         self._exchanges_with_cache[node] = None
         self._cache_weight += weight
@@ -352,13 +352,13 @@ class Vhost:
         if not self._exchanges_with_cache:
             return
         if self._has_exchange_chains:
-            self._clear_route_cache()
+            self.clear_route_cache()
         elif node is not None and node.routes:
             self._cache_weight -= sum(len(route) + 4 for route in node.routes.values())
             node.routes.clear()
             del self._exchanges_with_cache[node]
 
-    def _clear_route_cache(self) -> None:
+    def clear_route_cache(self) -> None:
         for node in self._exchanges_with_cache:
             node.routes.clear()
         self._exchanges_with_cache.clear()

@@ -68,6 +68,8 @@ from node.broker.version import NEWEST, Behaviour
 
 UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
+UNSAVED_CONSUMERS_MAX = 4_096
+"""The same for consumers that have left, of which one command can remove thousands."""
 
 S = TypeVar("S")
 
@@ -212,7 +214,11 @@ class QueueMachine:
             engine.recall_read_ahead()
         if engine.retimed:
             engine.rearm()
-        if engine.unsaved_runs >= UNSAVED_RUNS_MAX or engine.dirty.is_save_due:
+        if (
+            engine.unsaved_runs >= UNSAVED_RUNS_MAX
+            or engine.consumers.unsaved_removals >= UNSAVED_CONSUMERS_MAX
+            or engine.dirty.is_save_due
+        ):
             self.is_save_due = True
         self.is_counting = engine.refcounts.is_counting
         self.has_leader_tasks = bool(
@@ -238,7 +244,7 @@ class QueueMachine:
     def checkpoint(self, *, full: bool) -> list[Row]:
         """Return the rows that changed since the last call, or all rows if `full`."""
         engine = self._engine
-        engine.unsaved_runs = 0
+        engine.unsaved_runs = engine.consumers.unsaved_removals = 0
         engine.refcounts.pack()
         rows: list[Row] = []
         for part in self._parts:

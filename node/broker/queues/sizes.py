@@ -1,9 +1,14 @@
 """The memory of one queue, by its holders. `tests/sim/checks/memory.py` compares it with the real objects."""
 
+from collections import defaultdict
+from collections.abc import Iterable
 from itertools import chain
 from sys import getsizeof
 from typing import Final
 
+from node.broker.queues.checkpoint import layout
+from node.broker.queues.ordering.kind import KeyedKind
+from node.broker.queues.ordering.rows import BUCKETS_PART, BUSY_SINCE_PART
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX
 from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
@@ -26,6 +31,13 @@ CONSUMER_BYTES: Final = 700
 """With its keys, and its places in the tables of its queue."""
 _REFERENCE_BYTES: Final = 10
 """A place in a list, which grows in steps."""
+_HOLDER_BY_SECTION: Final = {
+    (layout.DELAYED_BLOCK, 0): Holder.DELAYED_MESSAGES,
+    (layout.DELAYED_TAKEN, 0): Holder.DELAYED_MESSAGES,
+    (layout.DEAD_LETTER_BLOCK, 0): Holder.DEAD_LETTERS,
+    BUCKETS_PART: Holder.KEY_RATES,
+}
+_SECTIONS_OF_ANY_MESSAGES: Final = ((layout.UNIQUE_IDS, 0), BUSY_SINCE_PART)
 
 
 def count_queue_memory(queue: Queue, sizes: Sizes) -> None:
@@ -43,11 +55,12 @@ def count_queue_memory(queue: Queue, sizes: Sizes) -> None:
         own_bytes += PART_BYTES
         sizes.add(Holder.DEDUP_IDS, queue.dedup_window.size_bytes, uid=uid)
     if queue.unique_ids is not None:
-        sizes.add(Holder.MESSAGE_INDEX, queue.unique_ids.index_bytes, uid=uid)
+        sizes.add(_holder_of_most_messages(queue), queue.unique_ids.index_bytes, uid=uid)
     if not queue.has_no_message_state:
         own_bytes += KIND_BYTES * ((queue.kind.history is not None) + len(queue.kind.parked))
         queue.kind.count_memory(uid, sizes)
-        sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue) - _shared_bytes(queue, sizes), uid=uid)
+        _count_unpacked(queue, sizes)
+        _count_blocks(queue, sizes)
     sizes.add(Holder.QUEUES, own_bytes)
     if consumers.by_key or consumers.dirty:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
@@ -58,50 +71,90 @@ def count_queue_memory(queue: Queue, sizes: Sizes) -> None:
         )
 
 
-def _index_bytes(queue: Queue) -> int:
-    """The runs that no consumer holds."""
-    delayed, outbox, history = queue.delayed, queue.outbox, queue.kind.history
-    runs = len(delayed.fresh) + len(delayed.blocks) + outbox.unpacked_count
-    runs += len(queue.dirty_delayed) + len(queue.dirty_dead_letters)
-    size_bytes = (RUN_MEMORY_BYTES + PAIR_BYTES) * runs
-    blocks = [each.block for each in delayed.blocks.values()] + [block for _, block in outbox.blocks]
+def _holder_of_most_messages(queue: Queue) -> Holder:
+    """It also gets the ids and the busy keys, which leave with their messages, wherever these are."""
+    if queue.ready_count >= max(queue.delayed.count, queue.unacked_count):
+        return Holder.MESSAGE_INDEX
+    return Holder.DELAYED_MESSAGES if queue.delayed.count > queue.unacked_count else Holder.UNACKED_MESSAGES
+
+
+def _holder_of_history(queue: Queue) -> Holder:
+    return Holder.ACKED_MESSAGES if queue.kind.HAS_COMPETING_CONSUMERS else Holder.MESSAGE_INDEX
+
+
+def _count_unpacked(queue: Queue, sizes: Sizes) -> None:
+    """The runs that no consumer holds, and their keys. The queues of a fanout have the same objects, counted once."""
+    uid, delayed, kind = queue.uid, queue.delayed, queue.kind
+    pair_bytes = RUN_MEMORY_BYTES + PAIR_BYTES
+
+    def add(holder: Holder, size_bytes: int, shared: Iterable[object], each_bytes: int) -> None:
+        if size_bytes:
+            sizes.add(
+                holder,
+                size_bytes - (each_bytes - _REFERENCE_BYTES) * sizes.count_already_seen(shared),
+                uid=uid,
+            )
+
+    new_runs = chain.from_iterable([lane.unpacked_new_runs() for lane in queue.in_order])
+    add(
+        Holder.MESSAGE_INDEX,
+        sum([each.unpacked_bytes for each in queue.ready_sources]),
+        new_runs,
+        RUN_MEMORY_BYTES,
+    )
+    delayed_count = len(delayed.fresh) + len(delayed.blocks) + len(queue.dirty_delayed)
+    add(Holder.DELAYED_MESSAGES, pair_bytes * delayed_count, delayed.fresh, pair_bytes)
+    add(
+        Holder.DEAD_LETTERS,
+        pair_bytes * (queue.outbox.unpacked_count + len(queue.dirty_dead_letters)),
+        (),
+        pair_bytes,
+    )
+    if (history := kind.history) is not None:
+        add(_holder_of_history(queue), history.unpacked_bytes, history.unpacked_extents(), pair_bytes)
+    if isinstance(kind, KeyedKind):
+        sizes.add(_holder_of_most_messages(queue), kind.order.memory_bytes, uid=uid)
+        holder = Holder.KEY_RATES if kind.limits.buckets.states else Holder.MESSAGE_INDEX
+        sizes.add(holder, kind.limits.unpacked_bytes, uid=uid)
+
+
+def _count_blocks(queue: Queue, sizes: Sizes) -> None:
+    """With those of the last checkpoint, which stay until the next one. The queues of a fanout may share these."""
+    blocks, counted = _blocks_by_holder(queue), set[int]()
+    is_shared = queue.saved_blocks and not sizes.is_new(queue.saved_blocks)
+    for section, saved in queue.saved_blocks.items():
+        holder = _HOLDER_BY_SECTION.get(section, Holder.MESSAGE_INDEX)
+        if section in _SECTIONS_OF_ANY_MESSAGES:
+            holder = _holder_of_most_messages(queue)
+        blocks[holder] += saved.values()
+        if is_shared:
+            counted.update(map(id, saved.values()))
+        else:
+            sizes.add(holder, PAIR_BYTES + getsizeof(saved), uid=queue.uid)
+    for holder, some in blocks.items():
+        distinct = dict(zip(map(id, some), some, strict=True))
+        references_bytes = PAIR_BYTES * len(distinct)
+        for each in counted:
+            distinct.pop(each, None)
+        own_bytes = sum(map(len, distinct.values())) + STRING_OVERHEAD_BYTES * len(distinct)
+        sizes.add(holder, references_bytes + own_bytes, uid=queue.uid)
+
+
+def _blocks_by_holder(queue: Queue) -> defaultdict[Holder, list[bytes]]:
+    blocks, kind = defaultdict[Holder, list[bytes]](list), queue.kind
     for front in queue.ready_sources:
-        size_bytes += front.unpacked_bytes
-        blocks += front.blocks()
-    if history is not None:
-        size_bytes += history.unpacked_bytes
-        blocks += chain(history.blocks(), history.saved.values())
+        blocks[Holder.MESSAGE_INDEX] += front.blocks()
+    if queue.delayed.blocks:
+        blocks[Holder.DELAYED_MESSAGES] += [each.block for each in queue.delayed.blocks.values()]
+    if queue.outbox.blocks:
+        blocks[Holder.DEAD_LETTERS] += [block for _, block in queue.outbox.blocks]
+    if kind.history is not None:
+        blocks[_holder_of_history(queue)] += chain(kind.history.blocks(), kind.history.saved.values())
     if queue.unique_ids is not None:
-        blocks += queue.unique_ids.pages.values()
-    for saved in queue.saved_blocks.values():
-        size_bytes += PAIR_BYTES + getsizeof(saved)
-        blocks += saved.values()
-    if not blocks:
-        return size_bytes
-    distinct = dict(
-        zip(map(id, blocks), blocks, strict=True)
-    )  # a checkpoint keeps the ones that have changed
-    return (
-        size_bytes + sum(map(len, distinct.values())) + (STRING_OVERHEAD_BYTES + PAIR_BYTES) * len(distinct)
-    )
-
-
-def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
-    """What `_index_bytes` has counted although another queue of a fanout has the same objects."""
-    runs = chain.from_iterable([lane.unpacked_new_runs() for lane in queue.in_order])
-    pairs = chain(
-        queue.delayed.fresh, queue.kind.history.unpacked_extents() if queue.kind.history is not None else ()
-    )
-    saved_bytes = RUN_MEMORY_BYTES - _REFERENCE_BYTES
-    is_repeated = queue.saved_blocks and not sizes.is_new(queue.saved_blocks)
-    tables = queue.saved_blocks.values() if is_repeated else ()
-    blocks = {id(block): STRING_OVERHEAD_BYTES + len(block) for each in tables for block in each.values()}
-    tables_bytes = sum([PAIR_BYTES + getsizeof(each) for each in tables]) + sum(blocks.values())
-    return (
-        tables_bytes
-        + saved_bytes * sizes.count_already_seen(runs)
-        + (saved_bytes + PAIR_BYTES) * sizes.count_already_seen(pairs)
-    )
+        blocks[_holder_of_most_messages(queue)] += queue.unique_ids.pages.values()
+    if isinstance(kind, KeyedKind):
+        blocks[Holder.KEY_RATES] += kind.limits.buckets.blocks()
+    return blocks
 
 
 def _consumers_bytes(queue: Queue) -> int:

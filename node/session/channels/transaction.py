@@ -17,6 +17,12 @@ SETTLEMENT_BYTES = 64
 """What a buffered range of deliveries is charged."""
 
 
+class _UncommittedBundles(list[Bundle]):
+    """By this class, a survey of the memory knows them for a transaction's, whatever else refers to them."""
+
+    __slots__ = ()
+
+
 class Transaction:
     """What channels of a client have published and settled for a commit.
 
@@ -29,7 +35,7 @@ class Transaction:
     def __init__(self, session: ClientSession, on_abort: Callable[[AmqpError], None]) -> None:
         self.session = session
         self._on_abort = on_abort
-        self.bundles: list[Bundle] = []
+        self.bundles: list[Bundle] = _UncommittedBundles()
         self.returned: list[tuple[int, bytes]] = []  # count, packed
         self.settled: dict[Settler, list[Settle]] = {}
         self._too_large_reason = ""
@@ -67,7 +73,7 @@ class Transaction:
 
     def clear(self) -> None:
         session = self.session
-        self.bundles, self.returned, self.settled = [], [], {}
+        self.bundles, self.returned, self.settled = _UncommittedBundles(), [], {}
         session.context.moves.transactions.pop(self, None)
         session.context.transactions.set(self, session, 0)
         session.transaction_bytes -= self.size_bytes

@@ -314,6 +314,7 @@ class Router:
         """Free the memory of all caches. Only new messages would displace their plans."""
         self._clear_plans()
         self.topics.evict_all()
+        self.node.metadata.topology.clear_route_caches()
 
     def _clear_plans(self) -> None:
         self._wide_plans.clear()

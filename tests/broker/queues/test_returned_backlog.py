@@ -36,7 +36,7 @@ WAYS = {
 }
 QUICK = {
     ("fair", "nack"),
-    ("fair and ordered", "retry"),
+    ("ordered", "retry"),
     ("with a rate for keys", "close"),
     ("with priorities", "timeout"),
 }

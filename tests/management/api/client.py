@@ -103,9 +103,9 @@ async def _no_answer(_node: int, _query: bytes) -> None:
 class ApiDriver:
     """A node, and an HTTP client for it."""
 
-    def __init__(self, *unreachable: str, send: Any = None) -> None:
+    def __init__(self, *unreachable: str, send: Any = None, alone: Any = None) -> None:
         """`unreachable`: names of peers. They never respond, unless `send` takes the queries to them."""
-        self.alone = InProcessNode()
+        self.alone = alone or InProcessNode()
         self.core = self.alone.core
         self.view, actions = NodeView(self.core), NodeActions(self.core, self.alone.turn)
         administration = Administration(self.core, self.alone.turn)

@@ -53,6 +53,11 @@ class Topology(MetadataPart):
         host = self._vhosts.get(EVENT_VHOST)
         return host is not None and bool(host.exchanges[EVENT_EXCHANGE].outgoing)
 
+    def clear_route_caches(self) -> None:
+        """That is local to a replica."""
+        for host in self._vhosts.values():
+            host.clear_route_cache()
+
     def is_trace_key_bound(self, vhost: str, routing_key: str) -> bool:
         """Whether a binding of the firehose's exchange matches a key."""
         matcher = self._vhosts[vhost].exchanges[TRACE_EXCHANGE].matcher

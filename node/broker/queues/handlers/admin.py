@@ -105,6 +105,8 @@ def _change_arguments(
     if queue.dedup_window or queue.dedup_window.limits is not None:  # no other survives a restore
         queue.dedup_window.follow(queue.settings, engine.now)
         engine.id_timers.rearm(queue)
+    if before.key_delivery_rate and queue.settings.key_settings != before.key_settings:
+        engine.dirty.is_save_due = True  # the last checkpoint keeps the old buckets in memory
     # What was not sent must follow the new rules.
     if queue.settings.has_keys_or_throttles and queue.settings.schedule != before.schedule:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
@@ -206,6 +208,7 @@ def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     count = message_ops.apply_action(queue, action, value, selection, meta.ts)
+    engine.unsaved_runs += count
     engine.changed(queue)
     engine.effects.reply(meta, request_id, count)
 

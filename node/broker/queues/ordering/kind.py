@@ -19,7 +19,6 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.version import Behaviour
-from node.sizes import Holder, Sizes
 
 
 class KeyedKind(FifoKind):
@@ -49,6 +48,8 @@ class KeyedKind(FifoKind):
         engine.dirty.touched[queue.uid] = None
         if self.limits.rate or self.limits.key_rate:
             self.limits.advance(engine.now)
+            engine.unsaved_runs += self.limits.buckets.evicted_count
+            self.limits.buckets.evicted_count = 0
         self.order.refresh(queue)
         dispatch.serve(queue, self, engine)
         return True
@@ -161,10 +162,6 @@ class KeyedKind(FifoKind):
     def restore_blocks(self, queue: Queue) -> Steps[None]:
         yield from rows.restore(queue, self.order, self.limits)
         yield from self._index_keys(queue)
-
-    def count_memory(self, uid: int, sizes: Sizes) -> None:
-        super().count_memory(uid, sizes)
-        sizes.add(Holder.MESSAGE_INDEX, self.order.memory_bytes + self.limits.memory_bytes, uid=uid)
 
 
 def order_of(queue: Queue | None) -> KeyOrder | None:

@@ -7,7 +7,7 @@ from cluster.token_bucket import UNLIMITED, Rate
 from node.broker.queue_arguments import Settings, rate_interval_ns
 from node.broker.queues.state import columns
 from node.broker.queues.state.sorted_records import ByKey, items_bytes, packed_if_large
-from node.sizes import PAIR_BYTES, shallow_bytes
+from node.sizes import shallow_bytes
 
 NS_PER_MS: Final = 1_000_000
 BURST_NS: Final = 250 * NS_PER_MS
@@ -26,10 +26,13 @@ class KeyBuckets:
     Their changes form a log. Buckets refill in about its order, and a checkpoint writes only its ends.
     """
 
-    __slots__ = ("_blocks", "_tail", "states")
+    __slots__ = ("_blocks", "_tail", "evicted_count", "states")
 
     def __init__(self) -> None:
         self.states: ByKey = {}  # see `Rate`
+        self.evicted_count = (
+            0  # records that the last checkpoint may still keep in memory; the owner resets it
+        )
         self._blocks: OrderedDict[int, bytes] = OrderedDict()
         self._tail: dict[int, int] = {}
 
@@ -51,6 +54,7 @@ class KeyBuckets:
             if not self.states or self.next_eviction_ns > now_ns:
                 return
             if self._blocks:
+                self.evicted_count += BLOCK_RECORDS
                 for key, state in _records_of(self._blocks.popitem(last=False)[1]).items():
                     if self.states[key] == state:
                         del self.states[key]
@@ -74,10 +78,13 @@ class KeyBuckets:
         number, tail = next(reversed(self._blocks), -1) + 1, self._tail
         return {number: columns.encode([list(tail), list(tail.values())])} if tail else {}
 
+    def blocks(self) -> list[bytes]:
+        return list(self._blocks.values())
+
     @property
-    def memory_bytes(self) -> int:
-        blocks_bytes = sum(map(len, self._blocks.values())) + PAIR_BYTES * len(self._blocks)
-        return shallow_bytes(self) + items_bytes(self.states) + items_bytes(self._tail) + blocks_bytes
+    def unpacked_bytes(self) -> int:
+        """Its memory beside `blocks`."""
+        return shallow_bytes(self) + items_bytes(self.states) + items_bytes(self._tail)
 
 
 def _records_of(block: bytes) -> dict[int, int]:
@@ -155,8 +162,8 @@ class Limits:
         return "x-key-delivery-rate" if self.buckets.states.get(key, 0) > self.now_ns else ""
 
     @property
-    def memory_bytes(self) -> int:
-        return shallow_bytes(self) + self.buckets.memory_bytes
+    def unpacked_bytes(self) -> int:
+        return shallow_bytes(self) + self.buckets.unpacked_bytes
 
 
 def _rate_of(text: str) -> Rate | None:

@@ -79,7 +79,7 @@ class ReplayableKind(Kind[Queue, Engine]):
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         if (replay := self.replay) is not NO_REPLAY:
             upcoming_bytes = (RUN_MEMORY_BYTES + PAIR_BYTES) * len(replay.upcoming)
-            sizes.add(Holder.MESSAGE_INDEX, shallow_bytes(replay) + upcoming_bytes, uid=uid)
+            sizes.add(Holder.ACKED_MESSAGES, shallow_bytes(replay) + upcoming_bytes, uid=uid)
 
     # --- time: the messages of a running replay stay whatever their age ---
 

@@ -12,15 +12,16 @@ class ConsumerRegistry:
     Attributes:
         by_session: the keys of its consumers. Most sessions have one, and a tuple takes a fifth of a dict.
         local_session_count: sessions that belong to this node.
+        unsaved_removals: consumers that have left since the last checkpoint. Their keys stay in memory until the next.
     """
 
-    __slots__ = ("_local_node", "by_key", "by_session", "local_session_count")
+    __slots__ = ("_local_node", "by_key", "by_session", "local_session_count", "unsaved_removals")
 
     def __init__(self, local_node: int, queues: Iterable[Queue]) -> None:
         self._local_node = local_node
         self.by_key: dict[ConsumerKey, tuple[Consumer, Queue]] = {}
         self.by_session: dict[ConsumerKey, tuple[ConsumerKey] | dict[ConsumerKey, None]] = {}
-        self.local_session_count = 0
+        self.local_session_count = self.unsaved_removals = 0
         for queue in queues:
             for consumer in queue.consumers.by_key.values():
                 self.add(consumer, queue)
@@ -40,6 +41,7 @@ class ConsumerRegistry:
     def remove(self, consumer: Consumer, queue: Queue) -> None:
         """Remove a consumer here and from its queue."""
         queue.consumers.remove(consumer)
+        self.unsaved_removals += 1
         self.forget(consumer)
 
     def forget(self, consumer: Consumer) -> None:

@@ -13,11 +13,13 @@ from array import array
 from bisect import bisect_left, insort
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
+from sys import getsizeof
 
 from cluster.replication.state_machine import LiveEntries
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, SIZE, TRAITS, Run
+from node.sizes import PAIR_BYTES
 
 PAGE_SHIFT = 13
 """A page covers 2 ** PAGE_SHIFT indexes. An item has the rest of its index in the high bits, and then the count."""
@@ -248,6 +250,12 @@ class EntryRefCounts(Mapping[int, int]):
         """Move counts into pages, if the dict has grown enough since the last time. Not while an entry is applied."""
         recent, pages = self.recent, self.recent.pages
         if len(recent) < self._pack_threshold:
+            if getsizeof(recent) > PAIR_BYTES * (
+                len(recent) + 1
+            ):  # it keeps the room of the entries that have died
+                live = dict(recent)
+                recent.clear()
+                recent.update(live)
             return
         unfit = {}
         for index, count in recent.items():
