@@ -184,7 +184,9 @@ class Node:
         except Exception as error:  # once the node runs, `_fail` gets it
             if _lacks_memory(error):
                 raise self._on_out_of_memory(Text) from error
-            raise
+            if not (isinstance(error, StoreError) and self._bootstrap.request_check(error)):
+                raise
+            self.must_restart = True
         finally:
             self._out_of_memory.close()
 
@@ -209,7 +211,7 @@ class Node:
                 await self._actions.drain_watch.wait_until_answered()
         finally:
             await self._close()
-        if isinstance(self._failure, DamagedStore | UnsupportedVersion):
+        if isinstance(self._failure, StoreError | UnsupportedVersion):
             raise self._failure
         if self._failure is not None:
             raise StartupError(str(self._failure)) from self._failure

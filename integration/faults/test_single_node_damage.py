@@ -1,0 +1,98 @@
+"""A node without peers corrects a flipped bit. After wider damage it names the loss, and serves the rest."""
+
+from pathlib import Path
+
+import pytest
+
+from integration.faults.kept_queue import fill, publish
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.disk_damage import flip_bodies, store_of
+from integration.nothing_lost import connected
+from node.storage.lmdb.structure import Structure, reading_file
+from tests.storage.damage import flip
+from tests.storage.flip_campaign import accept
+
+pytestmark = pytest.mark.long
+JOBS = [b"<job %d>" % number for number in range(10)]
+
+
+def send_jobs(node: Node) -> None:
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("jobs", durable=True)
+        for body in JOBS:
+            channel.basic_publish("", "jobs", body)
+
+
+def drain(node: Node, queue: str) -> list[bytes]:
+    with connected(node) as channel:
+        return list(iter(lambda: channel.basic_get(queue, auto_ack=True)[2], None))
+
+
+def overwrite(file: Path, text: bytes) -> None:
+    data = file.read_bytes()
+    assert text in data
+    file.write_bytes(data.replace(text, bytes(len(text))))
+
+
+def accept_loss(cluster: Cluster, *words: str) -> None:
+    [node] = cluster.nodes
+    node.start()
+    assert wait_for(lambda: not node.is_running, READY_S_MAX)
+    refusal = node.log().splitlines()[-1]
+    assert all(word in refusal for word in words), refusal
+    accept(refusal)
+    cluster.restart(node)
+
+
+def test_flipped_bit_that_only_the_replay_meets_costs_nothing(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1) as cluster:
+        send_jobs(node := cluster.nodes[0])
+        node.stop()
+        assert flip_bodies(node, [JOBS[3]])
+        cluster.restart(node)
+        assert drain(node, "jobs") == JOBS and "restarts to check" in node.log()
+
+
+def test_later_messages_outlive_a_lost_one_and_no_get_takes_another_in_its_place(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1) as cluster:
+        send_jobs(node := cluster.nodes[0])
+        with connected(node) as channel:
+            assert [channel.basic_get("jobs", auto_ack=True)[2] for _ in range(5)] == JOBS[:5]
+        publish(node, 2)
+        node.kill()
+        overwrite(store_of(node) / "journal.0", JOBS[3])
+        accept_loss(cluster, "messages confirmed since", "queue 'jobs' of '/'")
+        publish(node, 1)
+        assert drain(node, "jobs") == JOBS[:3] + JOBS[4:] and drain(node, "kept") == [b"0", b"1", b"0"]
+        assert store_of(node).with_suffix(".damaged").exists()
+
+
+def test_queue_whose_declaration_is_lost_keeps_its_messages(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1) as cluster:
+        with connected(node := cluster.nodes[0]) as channel:
+            channel.exchange_declare("hit-by-damage", durable=True)
+        send_jobs(node)
+        node.kill()
+        overwrite(store_of(node) / "journal.0", b"hit-by-damage")
+        accept_loss(cluster, "changes of definitions")
+
+        def queues() -> list[tuple[str, int]]:
+            return [(each["vhost"], each.get("messages")) for each in node.api("GET", "queues")]
+
+        assert wait_for(lambda: queues() == [("recovered", len(JOBS))], READY_S_MAX), queues()
+
+
+def test_shard_whose_checkpoint_is_lost_serves_again(tmp_path: Path) -> None:
+    with Cluster(tmp_path, nodes=1) as cluster:
+        fill(cluster)
+        group, [node] = cluster.group_of("kept"), cluster.nodes
+        node.stop()
+        with reading_file(store := store_of(node)) as file:
+            trees = Structure(store, *file)
+            rows = [(leaf, cell) for leaf in trees.walk() if leaf.table == b"rows" for cell in leaf.cells]
+        for at in next(trees.value_span(*row) for row in rows if row[1].key[3] == group)[:4]:
+            flip(store / "data.mdb", at)
+        accept_loss(cluster, f"all messages in shard {group}", "queue 'kept'")
+        publish(node, 1)
+        assert drain(node, "kept") == [b"0"]
