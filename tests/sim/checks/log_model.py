@@ -45,12 +45,10 @@ class Arrival(NamedTuple):
     Args:
         ts: time of its entry.
         place: counts the messages of the group.
-        group: whose time `ts` is. The message's queue may have moved to another since.
     """
 
     ts: int
     place: int
-    group: int
 
 
 class Options(NamedTuple):
@@ -181,7 +179,7 @@ class GroupModel:
                 self.at[entry.index, offset, record] = message
                 if options.is_dead_letter:
                     continue
-                self.arrivals.setdefault(message, Arrival(self.ts, len(self.arrivals), group))
+                self.arrivals.setdefault(message, Arrival(self.ts, len(self.arrivals)))
                 if options.has_dedup_ids:
                     continue
                 for uid in uids:

@@ -43,7 +43,9 @@ class TimeToLive(Plain):
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         if isinstance(consumer, Getter):
-            late_ms = consumer.asked_ts.get(self.arrival(message).group, 0) - self.end_of(message)
+            # It expires by the clock of the group that has the queue, which may have moved since the question.
+            homes = self.run.homes[self.name][consumer.moves_before :]
+            late_ms = min(consumer.asked_ts.get(group, 0) for group in homes) - self.end_of(message)
             if late_ms > 0:
                 self.run.violate("expired and delivered", f"{message}: {late_ms} ms late")
 
@@ -59,6 +61,8 @@ class Getter(Consumer):
         super().__init__(feature.run, f"getter-{feature.name}", feature.name, mode="get")
         self.feature = feature
         self.asked_ts: dict[int, int] = {}
+        self.moves_before = 0
 
     def asked(self) -> None:
+        self.moves_before = len(self.run.homes[self.feature.name]) - 1
         self.asked_ts = {group: model.ts for group, model in self.run.model.groups.items()}
