@@ -9,7 +9,8 @@ from node.session.flow_control.charges import FANOUT
 from node.session.flow_control.memory_guard import Room
 from node.session.publishing import fanout_window
 from tests.contract.broker import VHOST, Broker
-from tests.contract.client import DONE, REFUSED, WAITING
+from tests.contract.client import DONE, REFUSED, WAITING, Outcome
+from tests.contract.driver import Message
 from tests.contract.situations import RESERVE_BYTES, TRANSACTIONAL, forwarding, set_alarm
 from tests.node.parts import memory_guard_of, pressure_of
 
@@ -59,6 +60,35 @@ def test_burst_is_cut_to_the_room_and_others_go_on(broker: Broker) -> None:
     assert pressure_of(broker.cores[1]).pending_bytes == 0
 
 
+@pytest.mark.parametrize("free_bytes", [pytest.param(20_000, marks=pytest.mark.long), 1 << 30])
+def test_burst_of_a_client_that_hangs_up_at_once_arrives_in_order(broker: Broker, free_bytes: int) -> None:
+    witness, publisher, bodies = broker.subscriber(), broker.client(), [b"%d" % each for each in range(15)]
+    assert publisher.publish(body=bodies[0]) is DONE
+    leave_room(broker, free_bytes)
+    for body in bodies[1:]:
+        publisher.driver.publish(Message("t", body), is_confirmed=False)
+    publisher.link.send(publisher.driver.data_to_send())
+    publisher.hang_up()
+    broker.wait_until(lambda: stored(broker) == len(bodies))
+    broker.wait()
+    assert (witness.bodies, pressure_of(broker.cores[1]).pending_bytes) == (bodies, 0)
+
+
+def test_publisher_goes_on_if_the_rest_of_its_burst_has_lost_its_queues(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.protocols.mqtt.session.publishing.publisher.SUBMITTED_BYTES_MAX", 1)
+    publisher = broker.client()
+    add_queue(broker, "own", "u", {})
+    leave_room(broker, 1_000)
+    publisher.publish(count=9)
+    broker.change(
+        *[changes.unbind_queue(0, VHOST, f"fair{each}", "amq.topic", "t", {}, session=0) for each in range(4)]
+    )
+    broker.wait(1_500)
+    assert publisher.publish("u") is DONE
+
+
 def test_client_that_is_gone_does_not_wait_for_the_end_of_an_alarm(broker: Broker) -> None:
     publisher = broker.client()
     leave_room(broker, 0)
@@ -85,6 +115,22 @@ def test_commit_that_exceeds_the_room_is_refused(broker: Broker, monkeypatch: py
     worker = forwarding(broker)
     leave_room(broker, 1_000)
     assert (worker.commit(), stored(broker)) == (REFUSED, 0)
+
+
+@TRANSACTIONAL
+@pytest.mark.parametrize(("keys", "expected"), [(1, (DONE, 20)), (20, (REFUSED, 0))])
+def test_large_commit_costs_its_runs_and_not_its_messages(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch, keys: int, expected: tuple[Outcome, int]
+) -> None:
+    if broker.dialect.protocol == "stomp":
+        pytest.skip("each SEND of a transaction is a run")
+    monkeypatch.setattr(commit, "PIECE_BYTES_MAX", 1)
+    add_queue(broker, "tenants", "t", {"x-fair-by": "header:tenant"})
+    worker = forwarding(broker)
+    for number in range(19):
+        worker.driver.forward(Message("t", b"x", {"tenant": str(number % keys)}))
+    leave_room(broker, 10_000)
+    assert (worker.commit(), stored(broker)) == expected
 
 
 @TRANSACTIONAL

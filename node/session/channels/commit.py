@@ -144,9 +144,12 @@ def _await_admission(channel: ClientChannel, replies: "_Replies", queues: _Queue
     finally:
         session.release(replies.size_bytes)
         del moves.transactions[replies]
-    if charge.size_bytes > PIECE_BYTES_MAX and not guard.can_fit(charge):
+    if charge.size_bytes <= PIECE_BYTES_MAX or guard.can_fit(charge):
+        return
+    replies.cost_bytes = sum([each.inspect_cost_bytes() for each in queues.bundles if each.plan.is_costly])
+    if replies.cost_bytes > PIECE_BYTES_MAX and not guard.can_fit(FANOUT.plus(replies.cost_bytes)):
         raise ContentTooLarge(
-            f"the messages of this transaction can take {charge.size_bytes} bytes of memory in their queues, and "
+            f"the messages of this transaction can take {replies.cost_bytes} bytes of memory in their queues, and "
             "the nodes have no room for that: commit sooner"
         )
 

@@ -5,14 +5,16 @@ message travels as a column of the command. Only priorities divide a bundle, bec
 """
 
 from collections.abc import Sequence
+from functools import cache
 from itertools import groupby
 from typing import NamedTuple
 
 from node.broker.queues import commands
+from node.broker.queues.ordering.keys import read_keys
 from node.broker.version import Capability
 from node.message import codec
 from node.session.interfaces import NodeInterface
-from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan
+from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan, costs_by_settings
 
 
 class HeaderOptions(NamedTuple):
@@ -61,8 +63,28 @@ class Bundle:
     @property
     def cost_bytes(self) -> int:
         """Once it is divided; see `RoutePlan.cost_bytes`."""
-        options = self.options or NO_OPTIONS
-        return self.plan.cost_bytes(self.count, has_columns=bool(options.dedup_ids or options.columns))
+        return self.plan.cost_bytes(self.count, has_columns=self._has_columns)
+
+    @property
+    def _has_columns(self) -> bool:
+        return self.options is not None and bool(self.options.dedup_ids or self.options.columns)
+
+    def inspect_cost_bytes(self) -> int:
+        """A closer bound than `cost_bytes`, for which it reads each message: equal neighbours stay one run."""
+        if self.count == 1 or self._has_columns or not self.plan.split_bytes:
+            return self.cost_bytes
+        data = b"".join(commands.enqueue(0, self.plan.targets[0], self.count, self.packed))
+        sizes = codec.body_sizes(b"".join(self.packed), 0, self.count)
+
+        @cache
+        def run_count(key_by: str, counts_bytes: bool) -> int:
+            keys = read_keys(key_by, data, 0, 0, self.count) if key_by else [b""] * self.count
+            return sum(1 for _ in groupby(zip(keys, sizes, strict=True) if counts_bytes else keys))
+
+        return sum(
+            size_bytes * (self.count if each.is_unique else run_count(each.key_by, each.counts_bytes))
+            for each, size_bytes in costs_by_settings(self.plan.records)
+        )
 
     def command(self, request_id: int, position: int) -> commands.Parts:
         """The enqueue command for the group at this position of the plan, behind its trace flags."""

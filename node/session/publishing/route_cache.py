@@ -13,6 +13,7 @@ from itertools import chain, filterfalse
 
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
+from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
 from node.broker.queues.commands.costs import run_bytes, splits_runs
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
@@ -221,13 +222,20 @@ def _distinct_by_arguments(records: Sequence[QueueRecord]) -> Collection[QueueRe
     return {record.effective_arguments: record for record in records}.values()
 
 
-def _costs_of(records: Sequence[QueueRecord]) -> tuple[int, int]:
+def costs_by_settings(records: Sequence[QueueRecord]) -> list[tuple[Settings, int]]:
+    """What a run can take in all queues that have the same settings."""
     counts = Counter([record.effective_arguments for record in records])
+    return [
+        (record.settings, counts[record.effective_arguments] * run_bytes(record.settings))
+        for record in _distinct_by_arguments(records)
+    ]
+
+
+def _costs_of(records: Sequence[QueueRecord]) -> tuple[int, int]:
     all_bytes = split_bytes = 0
-    for record in _distinct_by_arguments(records):
-        size_bytes = counts[record.effective_arguments] * run_bytes(record.settings)
+    for settings, size_bytes in costs_by_settings(records):
         all_bytes += size_bytes
-        split_bytes += size_bytes * splits_runs(record.settings)
+        split_bytes += size_bytes * splits_runs(settings)
     return all_bytes, split_bytes
 
 

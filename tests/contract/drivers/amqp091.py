@@ -59,7 +59,8 @@ class AmqpDriver(Driver):
         self._amqp.send(self._transacted, m.TxSelect())
 
     def forward(self, message: Message) -> None:
-        self._amqp.publish(self._transacted, "amq.topic", message.topic, message.body)
+        properties = BasicProperties(headers=dict(message.headers) or None)
+        self._amqp.publish(self._transacted, "amq.topic", message.topic, message.body, properties)
         self.ack()
 
     def commit(self) -> None:

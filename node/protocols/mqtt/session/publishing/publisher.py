@@ -366,7 +366,8 @@ class Publishing:
             if size_bytes - batch.size_bytes > SUBMITTED_BYTES_MAX:
                 self._submit()
                 size_bytes = batch.size_bytes
-                yield from self._await_confirms()
+                if self.in_flight:  # the last piece of a run may have found no queue
+                    yield from self._await_confirms()
         self._submit()
 
     def _await_confirms(self) -> Script:
