@@ -17,8 +17,10 @@ from node.broker.queues.fanout import enqueue as fanout
 from node.broker.queues.fanout import loops, loops_reference
 from node.broker.queues.handlers import publishing
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.rows import has_dedup_ids
 from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state import consumer, lane
+from node.broker.queues.state.id_pool import PAGE_KEY_PREFIX
 from node.sizes import Holder, Sizes
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.whole_state import state_bytes, unbalanced
@@ -46,6 +48,8 @@ ARGUMENTS: list[dict[str, Any]] = [
     {"x_retain_acked": "1h"},
     {"x_order_by": "routing-key"},
     {"x_queue_type": "stream"},
+    {"x_dedup_max": 5},
+    {"x_dedup_window": "1s"},
 ]
 UIDS = range(1, len(ARGUMENTS) + 1)
 OPTIONS: list[dict[str, Any]] = [
@@ -61,6 +65,7 @@ OPTIONS: list[dict[str, Any]] = [
 
 def _publish(rng: random.Random, index: int) -> Iterator[Parts]:
     uids, options = rng.sample([*UIDS, 1, 99], rng.randint(6, len(UIDS))), rng.choice(OPTIONS)
+    has_ids = rng.random() < 0.3
     for _ in range(rng.choice((1, 1, 2, 5))):
         count, request_id = (
             rng.choice((1, 1, 1, 2, 3)),
@@ -72,6 +77,8 @@ def _publish(rng: random.Random, index: int) -> Iterator[Parts]:
                 "source_seq": index + rng.randrange(6),
                 "source_low": rng.choice((0, index + 1)),
             }
+        if has_ids:
+            options = options | {"dedup_ids": tuple([b"%d" % rng.randrange(60) for _ in range(count)])}
         count += 50 * (rng.random() < 0.03)  # malformed
         yield (enqueue_with if options else enqueue)(uids, count, records, request_id=request_id, **options)
 
@@ -128,6 +135,15 @@ def _as_seen(effects: list[Any]) -> dict[object, Any]:
     return seen
 
 
+def _without_ids(rows: dict[bytes, Any]) -> dict[bytes, Any]:
+    """Only a fanout pools them. `_outcome` compares them in one form."""
+    return {
+        key: value
+        for key, value in rows.items()
+        if key[:1] != PAGE_KEY_PREFIX and not (key[:1] == b"Q" and has_dedup_ids(key))
+    }
+
+
 def _outcome(machine: QueueMachine) -> tuple[object, ...]:
     assert not unbalanced(machine)
     queues = machine._engine.queues.values()
@@ -172,7 +188,8 @@ def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
         if rng.random() < 0.4:
             assert _outcome(single) == _outcome(reference) == _outcome(built)
             rows = [dict(machine.checkpoint(full=False)) for machine in machines]
-            assert rows[0] == rows[1] == rows[2]
+            assert rows[1] == rows[2]
+            assert _without_ids(rows[0]) == _without_ids(rows[1])
     assert bundled
 
 
