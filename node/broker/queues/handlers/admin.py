@@ -178,6 +178,7 @@ def forget_client_state(engine: Engine, meta: ApplyContext, data: bytes, body: i
     scan = ForgetProgress()
     if what is RememberedState.DEDUP_IDS:
         scan = ForgetProgress(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
+        engine.dirty.touch(uid)  # even if all had ended: their rows may still refer to the pool
         engine.id_timers.rearm(queue)
     elif (stream := stream_of(queue)) is not None:
         scan = forgetting.forget_unused(queue, stream, what, before_ms, begun)

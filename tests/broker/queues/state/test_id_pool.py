@@ -112,6 +112,16 @@ def test_a_quiet_fanout_keeps_no_ids_of_a_busy_one() -> None:
     assert sum(map(len, pages_of(driver))) <= 10 * 20
 
 
+def test_a_shard_opens_after_an_operator_has_cleared_the_ids_that_a_recovery_had_ended() -> None:
+    driver, uids = with_queues([{"x_max_length": 0, "x_dead_letter_exchange": ""}] * 8), range(1, 9)
+    driver.run(publish(uids, [b"id"]))
+    driver.run(*[commands.dead_letters_done(uid, 1) for uid in uids], commands.drop_all_sources())
+    assert pages_of(driver)
+    driver.run(*[forget(0, uid, RememberedState.DEDUP_IDS) for uid in uids])
+    assert not pages_of(driver)
+    assert state_bytes(driver.restored()) == state_bytes(driver.machine)
+
+
 def test_a_group_that_release_1_1_must_read_has_no_pool() -> None:
     driver = with_queues([{}] * 8, Behaviour.RELEASE_1_1)
     driver.run(publish(range(1, 9), uuids(3)))
