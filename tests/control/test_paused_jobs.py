@@ -98,7 +98,7 @@ def test_ordered_backlog_becomes_fair_only_as_far_as_there_is_room() -> None:
     backlog = Backlog(ORDERED)
     backlog.set_policy(FAIR)
     with advice_of("work_paused", backlog.alarm):
-        assert order_of(backlog.machine.stored_queues()[backlog.record.uid]).parked.count == 0
+        assert order_of(backlog.machine.stored_queues()[backlog.record.uid]).parked.count == PER_ENTRY
         backlog.set_policy(ORDERED)
 
 

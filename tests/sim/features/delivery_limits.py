@@ -74,6 +74,7 @@ class DeliveryLimits(Plain):
         run.history.unordered[self.name] = None
         run.limits.constants.append((fair_order, "STALE_ITEMS_ALLOWED", rng.choice((0, 256))))
         run.limits.constants.append((limits, "BLOCK_RECORDS", rng.choice((2, 256))))
+        run.limits.constants.append((reconfigure, "UNPACED_PARKING_MAX", 2))
         if rng.random() < 0.5:  # a backfill then takes several steps
             run.limits.constants.append((reconfigure, "BACKFILL_RUNS_MAX", 8))
 

@@ -8,7 +8,6 @@ pending. The leader reads these entries (`node.control.backfill`), and replicate
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from operator import itemgetter
 from typing import NamedTuple
 
@@ -16,8 +15,9 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import expiries_of, split_by_size, split_by_times
 from node.broker.queues.handlers.uniqueness import backfill_ids, free_delivered_ids, read_all_digests
+from node.broker.queues.ordering.key_order import KeyBackfill
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
-from node.broker.queues.ordering.kind import apply_ordering_change
+from node.broker.queues.ordering.kind import apply_ordering_change, order_of
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -94,15 +94,16 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
     counts_bytes_now = settings.counts_bytes and not before.counts_bytes
     if counts_bytes_now:
         queue.books.odd_bytes = 0
-    is_fair_now = version >= Behaviour.RELEASE_1_2 and settings.is_fair and not before.is_fair
-    if is_fair_now and queue.ready_count > UNPACED_PARKING_MAX:
-        # A fair queue indexes all keys that it knows. If they count as new, the leader admits that step by step.
-        before = replace(before, order_by="")
     if settings.schedule != before.schedule:
         apply_ordering_change(queue, before, meta.ts, version, has_messages=bool(has_messages))
     if settings.frees_ids_at_delivery and not before.frees_ids_at_delivery:
         free_delivered_ids(queue)
     has_new_keys = settings.key_by not in ("", before.key_by)
+    is_fair_now = version >= Behaviour.RELEASE_1_2 and settings.is_fair and not before.is_fair
+    if is_fair_now and queue.ready_count > UNPACED_PARKING_MAX and (order := order_of(queue)):
+        # A fair queue parks all messages whose keys it knows. If those in its lanes count as unread, the leader admits
+        # that step by step. What it knows of the messages that are out, returned or parked stays.
+        order.rekeying, has_new_keys = order.rekeying or KeyBackfill.AHEAD, True
     is_unique_now = settings.is_unique and not before.is_unique
     if has_messages and (
         is_unique_now or settings.ttl_ms != before.ttl_ms or counts_bytes_now or has_new_keys
