@@ -156,6 +156,7 @@ def test_dead_letters_wait_only_if_they_take_more_in_their_target(arguments: dic
     backlog = Backlog()
     backlog.guard.set_headroom(UNMEASURED_ROOM, [])
     backlog.api("PUT", "queues/%2F/dead", {"durable": True, "arguments": arguments})
+    backlog.client.write(content(1, "dead", b"older"))
     backlog.guard.set_headroom(NO_ROOM, [])
     backlog.set_policy({"max-length": 0, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
     assert (
@@ -165,4 +166,18 @@ def test_dead_letters_wait_only_if_they_take_more_in_their_target(arguments: dic
     )
     backlog.guard.set_headroom(UNMEASURED_ROOM, [])
     backlog.wait()
-    assert (backlog.api("GET", "queues/%2F/dead").json["messages"], backlog.alarm()) == (COUNT, None)
+    assert (backlog.api("GET", "queues/%2F/dead").json["messages"], backlog.alarm()) == (COUNT + 1, None)
+
+
+def test_dead_letters_reach_an_empty_target_without_room() -> None:
+    backlog = Backlog()
+    backlog.guard.set_headroom(UNMEASURED_ROOM, [])
+    backlog.api("PUT", "queues/%2F/dead", {"durable": True, "arguments": {"x-fair-by": "routing-key"}})
+    backlog.client.write(content(1, "dead", b"older"))
+    backlog.guard.set_headroom(NO_ROOM, [])
+    backlog.set_policy({"max-length": 0, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
+    with advice_of("work_paused", backlog.alarm, backlog.wait) as text:
+        assert "purge the queues that get them" in text
+        target = backlog.api.core.metadata.topology.queue("/", "dead")
+        backlog.api.core.submit(target.group, commands.purge(0, target.uid))
+    assert backlog.api("GET", "queues/%2F/dead").json["messages"] == COUNT

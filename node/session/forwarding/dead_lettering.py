@@ -317,13 +317,18 @@ class DeadLetterForwarder:
 
     def _may_begin_batch(self, plan: RoutePlan) -> bool:
         """If not, `run` waits for the window of its targets, or the next tick asks the memory guard again."""
-        if _adds_memory(plan) and not self._admit():
+        if _adds_memory(plan) and not (self._has_drained(plan) or self._admit()):
             return False
         window = window_of(plan.groups)
         if not plan.groups or self._windows.is_open(window, has_waited=window == self._granted_window):
             return True
         self._awaited_window = window
         return False
+
+    def _has_drained(self, plan: RoutePlan) -> bool:
+        """Empty targets need no room: the outbox may be what holds the memory, and it leaves only through them."""
+        node = self._context.node
+        return not plan.is_costly and all(node.is_empty(each.group, each.uid) for each in plan.records)
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         return (
