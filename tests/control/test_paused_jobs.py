@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import commands
+from node.broker.queues import backfill_cost, commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering.kind import order_of
 from node.control import backfill
@@ -148,6 +148,17 @@ def test_longer_time_to_live_needs_no_room() -> None:
     others = {"message-deduplication": True, "max-length-bytes": 1 << 30}
     backlog = Backlog(others | {"message-ttl": 2_000})
     backlog.set_policy(others | {"message-ttl": 3_600_000}, ticks=60)
+    assert (backlog.ready_count, backlog.alarm()) == (COUNT, None)
+
+
+def test_paused_backfill_lets_nothing_expire_by_a_former_time_to_live(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(backfill_cost, "EXPIRY_MARGIN_MS", 2_000)
+    backlog = Backlog({"message-ttl": 5_000})
+    backlog.set_policy(FAIR | {"message-ttl": 3_600_000})
+    assert backlog.alarm()
+    backlog.api.alone.wait(120)
     assert (backlog.ready_count, backlog.alarm()) == (COUNT, None)
 
 

@@ -1,7 +1,8 @@
 """What a step of a backfill adds to the memory of each replica, and whether it can wait for that.
 
 A step goes on without room if it reaches the next message of its queue, and that message cannot leave without it. The
-step after it has that right only when these messages have left, so a queue grows by one step at most.
+step after it has that right only when these messages have left, so a queue grows by one step at most. The exception
+is a step whose messages would soon expire by a former time to live. It goes on, because nothing brings them back.
 """
 
 from collections.abc import Sequence
@@ -24,6 +25,8 @@ UNPACKED_RUN_BYTES: Final = 256
 """About so many runs of a step may stay unpacked, at this size. The queues of a fanout no longer share them."""
 PARKED_LOW_COUNT: Final = 64
 """With fewer parked messages, a queue needs the next keys."""
+EXPIRY_MARGIN_MS: Final = 60_000
+"""So long before its old expiry, a message gets its longer time to live, whatever else its step adds."""
 
 
 def part_count_of(traits: EntryTraits) -> int:
@@ -40,7 +43,7 @@ def growth_bytes(settings: Settings, *, parts: int, commands: int) -> int:
 class StepForecast:
     """What a step would do to its queue. It is small, so that a paused job can keep it in place of the step."""
 
-    __slots__ = ("_counts", "_head_expires_at", "_last", "_own_urgency")
+    __slots__ = ("_counts", "_due_ts", "_last", "_own_urgency")
 
     def __init__(self, queue: Queue, request: BackfillRequest, entry_traits: Sequence[EntryTraits]) -> None:
         by_command = {(one.index, one.command_offset): one for one in entry_traits}
@@ -55,12 +58,14 @@ class StepForecast:
         adds_state = any(
             parts[1:] or key_of(parts[0]) != key_of(run) for run, parts in changed.items()
         ) or any((one.keys and queue.settings.is_fair) or _has_new_ids(queue, one) for one in entry_traits)
-        if any(_outlives(parts[0], run) for run, parts in changed.items()):  # a pause would lose messages
+        old_expiries = [expiry_of(run) for run, parts in changed.items() if _outlives(parts[0], run)]
+        if old_expiries:
             self._own_urgency = Urgency.AWAITED if adds_state else Urgency.ALWAYS
         else:
             self._own_urgency = Urgency.DEFERRABLE if adds_state or changed else Urgency.ALWAYS
         expiries = [expiry_of(parts_of(run)[0]) for run in _awaiting_heads(queue) if run[:2] in by_command]
-        self._head_expires_at = min(filter(None, expiries), default=0)
+        expiries += [max(each - EXPIRY_MARGIN_MS, 1) for each in old_expiries]
+        self._due_ts = min(filter(None, expiries), default=0)
         self._last = request.last
         self._counts = _counts(queue)
 
@@ -69,7 +74,7 @@ class StepForecast:
 
     def urgency(self, queue: Queue, now: int) -> Urgency:
         """`now` is the time of the log."""
-        if 0 < self._head_expires_at <= now:
+        if 0 < self._due_ts <= now:
             return Urgency.ALWAYS
         heads = _awaiting_heads(queue) if _must_drop_bytes(queue) else []
         if isinstance(kind := queue.kind, KeyedKind) and _needs_keys(queue, kind):
