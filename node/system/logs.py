@@ -57,7 +57,13 @@ AREAS = {
     ),
     "disk": Area(
         "disk faults, and recovery from them",
-        ("node.runtime.resync", "node.runtime.restored_start", "node.runtime.scrub", "node.storage"),
+        (
+            "node.runtime.damage",
+            "node.runtime.resync",
+            "node.runtime.restored_start",
+            "node.runtime.scrub",
+            "node.storage",
+        ),
     ),
     "tls": Area("certificates", ("node.net.tls",)),
     "node": Area("startup and shutdown", ("node", "node.net.sockets", "node.storage.data_directory")),

@@ -39,6 +39,9 @@ LOGGERS = {
         "node.runtime.standby.promotion",
     ],
     "disk": [
+        "node.runtime.damage.opening",
+        "node.runtime.damage.sole_copy",
+        "node.storage.bit_flips",
         "node.runtime.resync",
         "node.runtime.restored_start",
         "node.storage.crash_marker",
