@@ -139,12 +139,14 @@ class QueuePart(ShardPart):
 
     def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
-        own = {key: value for key, value in rows if key[:1] in (_OVERFLOW_PREFIX, _ROLLBACK_KEY)}
+        prefixes = (_OVERFLOW_PREFIX, _ROLLBACK_KEY, PAGE_KEY_PREFIX)
+        own = {key: value for key, value in rows if key[:1] in prefixes}
+        pages = [(key, own.pop(key)) for key in list(own) if key[:1] == PAGE_KEY_PREFIX]
         origins = {key for key in own if len(key) == OVERFLOW_KEY.size}
         rollback_ts = U64.unpack(own[_ROLLBACK_KEY])[0] if _ROLLBACK_KEY in own else 0
         self._rollback_ts = self._saved_rollback_ts = rollback_ts
         rows[:] = [row for row in rows if row[0] not in origins and row[0] != _ROLLBACK_KEY]
-        if pages := [row for row in rows if row[0][:1] == PAGE_KEY_PREFIX]:
+        if pages:
             rows[:] = [row for row in rows if row[0][:1] != PAGE_KEY_PREFIX]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphan_rows(rows)

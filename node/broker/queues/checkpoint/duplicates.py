@@ -43,9 +43,9 @@ def restore_pool(rows: list[tuple[bytes, bytes]], queues: Iterable[Queue]) -> St
     for row in sorted(rows):
         pool.read_row(*row)
         yield
-    for queue in queues:
-        if type(log := queue.dedup_window.log) is PooledLog:
-            yield from log.join(pool)
+    pooled = [log for queue in queues if type(log := queue.dedup_window.log) is PooledLog]
+    for each in pooled:
+        yield from each.join(pool)
     return pool
 
 
