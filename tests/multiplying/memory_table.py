@@ -50,6 +50,7 @@ def rows() -> Iterator[Row]:
         _stomp,
         _stream,
         _fanouts,
+        _backfills,
         _topology,
         _settings,
         _links,
@@ -514,6 +515,25 @@ def _fanout(count: int, arguments: dict[str, Any], scene: Scene) -> Create:
         )
 
     return create
+
+
+# Work on a backlog
+
+
+def _backfills() -> Iterator[Row]:
+    yield Row(
+        "300 waiting messages that get fair keys", _backfill, {"work on a backlog"}, count=4, settle_s=2
+    )
+
+
+def _backfill(scene: Scene) -> Create:
+    client = scene.here.client()
+    for name in map(str, range(WARM_UP + 4)):
+        scene.call(client, m.QueueDeclare(0, name, durable=True))
+        client.write(b"".join([content(1, name, b"m", headers={"key": at}) for at in range(300)]))
+    return lambda number: scene.change(
+        lambda request_id: changes.change_queue(request_id, "/", str(number), {"x-fair-by": "header:key"})
+    )
 
 
 # Queues, exchanges and bindings
