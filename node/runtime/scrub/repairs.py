@@ -16,7 +16,6 @@ from node.management.scrubs import Scrub, ask_scrub
 from node.storage.allocation import available_bytes
 from node.storage.environment import Environment
 from node.storage.errors import ConfinedDamage, DamagedStore
-from node.storage.lmdb import schema
 from node.storage.quarantine import quarantined
 from node.storage.scrub.segments import SEGMENT_NAMES
 from node.storage.scrub.state import Damage, DamageKind
@@ -114,7 +113,7 @@ class NodeRepairs:
         groups, now_s, lasting = self._host.groups, time.monotonic(), []
         waiting = {gid for gid, group in groups.items() if group.compactor.is_damaged}
         for damage, times_s in self._rewrites_s.items():
-            group = groups.get(schema.group_of(damage.key)) if damage.part in ("rows", "groups") else None
+            group = groups.get(damage.checkpoint_group)
             if group is None:
                 lasting.append(damage)
             elif group.id in waiting or self._environment.space.stalled:

@@ -72,6 +72,7 @@ class Scrubber:
         self._started_s = self._saved_s = time.monotonic()
         self._repair_backoff, self._retry_at_s = Backoff(RETRY_MS, RETRY_MS_MAX), 0.0
         self._repair_advice = ""
+        self._reported_groups: set[int] = set()  # their rewrites may come after the damage has gone
         self._error: str | None = None
         self._pass_requested = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -105,8 +106,9 @@ class Scrubber:
             group,
             self.environment.path,
         )
-        if self._interval_ms and not self._state.damages:
+        if self._interval_ms and not self._state.damages and group not in self._reported_groups:
             self.begin()
+        self._reported_groups.discard(group)
 
     def status(self) -> ScrubStatus:
         state, now_ms = self._state, _now_ms()
@@ -219,6 +221,7 @@ class Scrubber:
                 state.damages.remove(damage)
                 self._repair_backoff.reset()
             self._record_damages(present)
+        self._reported_groups.update(each.checkpoint_group for each in state.damages)
         self._repair_advice = await self._attempt_repair(state.damages)
         if not state.damages:
             logger.info("the damage that the scrub has found is repaired")

@@ -7,6 +7,8 @@ from typing import Annotated, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, PlainSerializer
 
+from node.storage.lmdb import schema
+
 logger = logging.getLogger(__name__)
 
 STATE_FILE = "scrub.json"
@@ -33,6 +35,11 @@ class Damage(NamedTuple):
     harm: DamageKind
     text: str
     entry: tuple[int, int] = (0, 0)  # group and index
+
+    @property
+    def checkpoint_group(self) -> int:
+        """The group whose next whole checkpoint replaces this row, or -1."""
+        return schema.group_of(self.key) if self.part in ("rows", "groups") else -1
 
 
 class Cursor(NamedTuple):
