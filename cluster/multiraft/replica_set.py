@@ -74,7 +74,11 @@ class ReplicaSet:
     @property
     def is_recovering(self) -> bool:
         """Whether a majority lacks this node, because it lacks data. A copy for a planned move does not count."""
-        return any(self._is_needed_as_voter(group) for group in self.groups.values() if group.raft.recovering)
+        return any(
+            self._is_needed_as_voter(group)
+            for group in self.groups.values()
+            if group.raft.is_recovering_on_disk
+        )
 
     def count_unrecovered(self) -> int:
         """In how many groups an earlier store of this node may have entries that the group cannot do without.
@@ -82,7 +86,7 @@ class ReplicaSet:
         The roster does not tell: a node keeps a vote that is to move until the shard's leader has moved it. Only a
         status shows that it has none.
         """
-        recovering = {gid for gid, group in self.groups.items() if group.raft.recovering}
+        recovering = {gid for gid, group in self.groups.items() if group.raft.is_recovering_on_disk}
         return len(recovering | {gid for gid, gateway in self.gateways.items() if not gateway.term})
 
     def _is_needed_as_voter(self, group: Group) -> bool:

@@ -10,7 +10,7 @@ recovering member may have lost its votes (recovering.py).
 """
 
 from cluster.interfaces import RepairPending
-from cluster.raft import follower, leader
+from cluster.raft import damaged_entries, follower, leader
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import VoteOutcome, vote_outcome
 from cluster.raft.ready import Role
@@ -29,7 +29,7 @@ SCAN_BYTES_MAX = 1 << 20
 def campaign(raft: RaftState) -> None:
     """Request pre-votes, unless this member must not campaign."""
     raft.reset_election_timer()
-    if can_campaign(raft):
+    if can_campaign(raft) or (_is_eligible(raft) and damaged_entries.can_hand_over(raft)):
         _become_pre_candidate(raft)
 
 
@@ -44,9 +44,7 @@ def can_campaign(raft: RaftState) -> bool:
       and elect two leaders.
     """
     log = raft.log
-    if raft.role is Role.LEADER or raft.recovering or not is_voter(raft.configuration, raft.id):
-        return False
-    if log.pending_snapshot is not None or log.installing is not None or raft.ticks < raft.no_campaign_until:
+    if not _is_eligible(raft):
         return False
     index = log.applied + 1
     while index <= log.commit:
@@ -58,6 +56,13 @@ def can_campaign(raft: RaftState) -> bool:
             return False
         index = entries[-1].index + 1
     return True
+
+
+def _is_eligible(raft: RaftState) -> bool:
+    log = raft.log
+    if raft.role is Role.LEADER or raft.recovering or not is_voter(raft.configuration, raft.id):
+        return False
+    return log.pending_snapshot is None and log.installing is None and raft.ticks >= raft.no_campaign_until
 
 
 def leader_lost(raft: RaftState, lost: int) -> None:

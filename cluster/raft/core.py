@@ -238,6 +238,8 @@ class Raft(RaftState):
     def on_persisted(self, number: int) -> None:
         """The writes of all Readys up to `number` are durable."""
         has_grown = self.log.on_persisted(number)
+        if 0 < self.recovered_number <= number:
+            self.recovered_number = 0
         if self.is_leader:
             if has_grown:
                 leader.on_persisted(self)

@@ -21,7 +21,7 @@ from typing import Final
 from cluster.interfaces import Compacted, RepairPending
 from cluster.raft import membership, recovering
 from cluster.raft.commit_offers import offer_for
-from cluster.raft.damaged_entries import blocks_followers, step_down
+from cluster.raft.damaged_entries import blocks_followers, step_down, successor_of
 from cluster.raft.lazy_followers import is_commit_late, lazy_followers, window_bytes
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
@@ -57,6 +57,8 @@ def become_leader(raft: RaftState) -> None:
     raft.time.last_ts = _last_ts(raft)
     _rebuild_progress(raft, is_active=False)
     _append(raft, EntryKind.NOOP, [b""])
+    if successor := successor_of(raft):
+        transfer(raft, successor)
 
 
 def _last_ts(raft: RaftState) -> int:

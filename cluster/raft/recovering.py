@@ -23,7 +23,7 @@ from cluster.raft.state import Leadership, RaftState
 
 def finish(raft: RaftState) -> None:
     """This member has applied an entry that was proposed after its process had started: nothing is missing any more."""
-    raft.recovering = False
+    raft.recovering, raft.recovered_number = False, raft.number + 1
     if raft.leader not in (0, raft.id):
         # Tell the leader at once that it may count this member again. It may have nothing to send that requests an
         # answer.

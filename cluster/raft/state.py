@@ -122,12 +122,14 @@ class RaftState:
         "number",
         "options",
         "read_states",
+        "recovered_number",
         "recovering",
         "role",
         "self_vote_number",
         "snapshots_wanted",
         "soft_state",
         "stored",
+        "successor",
         "term",
         "ticks",
         "time",
@@ -156,6 +158,8 @@ class RaftState:
         self.role, self.is_leader = Role.FOLLOWER, False
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.recovering = self.stored.recovering
+        self.recovered_number = 0  # the Ready that stores the end of the recovery, until it is durable
+        self.successor = (0, 0)  # a damaged entry, and a peer that is past it; see damaged_entries.py
         self.leader = 0
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
@@ -224,6 +228,11 @@ class RaftState:
         return lead is not None and (
             lead.pending_change_index > self.log.applied or bool(self.configuration.outgoing)
         )
+
+    @property
+    def is_recovering_on_disk(self) -> bool:
+        """Whether this member is recovering, or would be so again after a crash."""
+        return self.recovering or self.recovered_number > 0
 
     @property
     def transferee(self) -> int:

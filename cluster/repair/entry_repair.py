@@ -251,6 +251,9 @@ class EntryRepair:
                     group.compactor.request()
             elif step in (Step.REBUILD_REPLICA, Step.GIVE_UP):
                 raise damage
+            elif index == group.applied + 1:
+                ahead = [node for node in repair.holders if node in repair.members_without_copy]
+                group.raft.successor = (index, next((node for node in ahead if self._peers[node].up), 0))
         if step is Step.GIVE_UP and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
             self.on_risk_of_loss(group.id, index)
             del self.pending[group.id, index]

@@ -75,3 +75,46 @@ def test_stuck_replica_stays_while_a_peer_may_rebuild_its_store(monkeypatch: pyt
     cluster.hosts[3].messenger.receive(2, ResyncVote(is_consent=False))
     cluster.run(5_000)
     assert not given_up and [each.awaits_rebuild for each in cluster.hosts[3].repair.overdue()] == [True]
+
+
+@pytest.mark.parametrize("has_second_damage", [False, True])
+def test_stuck_replica_hands_its_longer_log_over_unless_that_may_hide_two_membership_changes(
+    monkeypatch: pytest.MonkeyPatch, *, has_second_damage: bool
+) -> None:
+    cluster = Damaged(monkeypatch, ListMachine)
+    cluster.world.on_damage = lambda _sim: None
+    cluster.world.start(3)
+    cluster.run(500)
+    cluster.hosts[3].groups[GROUP].compactor.request_checkpoint()
+    cluster.run(200)
+    cluster.world.crash(3)
+    cluster.submit(1, GROUP)
+    cluster.run(300)
+    committed = cluster.hosts[1].groups[GROUP].applied
+    assert cluster.world.nodes[3].disk.durable[GROUP].last < committed
+    for node in (1, 2):
+        cluster.world.crash(node)
+    cluster.damage(2, 3)
+    for node in (2, 3):
+        if has_second_damage:
+            cluster.world.nodes[node].disk.damage(GROUP, cluster.index + 2)
+        cluster.world.start(node)
+    cluster.run(6_000)
+    group = cluster.hosts[3].groups[GROUP]
+    assert cluster.hosts[2].groups[GROUP].applied < cluster.index
+    assert (group.leads and group.applied > committed) is not has_second_damage
+
+
+def test_replica_counts_as_recovered_only_when_that_is_durable(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, seen = Damaged(monkeypatch), set[tuple[bool, bool, bool]]()
+    disk = cluster.world.nodes[3].disk
+    disk.empty(GROUP, cluster.hosts[1].groups[GROUP].configuration)
+    cluster.world.start(3)
+    replicas = cluster.hosts[3].replicas
+    cluster.world.on_turn.append(
+        lambda _sim, _turn: seen.add(
+            (disk.lacks(GROUP), replicas.is_recovering, replicas.count_unrecovered() > 0)
+        )
+    )
+    cluster.run(3_000)
+    assert seen == {(True, True, True), (False, False, False)}
