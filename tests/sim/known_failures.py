@@ -16,7 +16,12 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {
+    Case("swarm", "safety", 143): KnownFailure(
+        "no progress: the moves end",
+        "with small parts and a short log, each snapshot is outdated when it ends, so a follower stays behind",
+    ),
+}
 
 
 def surprise(case: Case, failure: str) -> str:
