@@ -14,6 +14,7 @@ class AsKnown(Exception):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(900)  # a seed that makes no progress runs until its limit of simulated time
 @pytest.mark.parametrize(
     "case",
     [
