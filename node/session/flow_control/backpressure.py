@@ -83,6 +83,7 @@ class BackPressure:
         self.pending_bytes = 0
         gate.keep_while(Hold.PENDING_BYTES, lambda each: 2 * each.pending_bytes >= self._connection_bytes_max)
         gate.keep_while(Hold.ALARM, self._is_blocked_publisher)
+        gate.on_still_held.append(self._notify_if_blocked)
 
     def charge(self, session: ClientConnection, size_bytes: int, *, published: int = 0) -> bool:
         """Count bytes as they arrive. If they are `published` messages, alarms, quotas and the publish rate apply.
@@ -204,6 +205,11 @@ class BackPressure:
             if not self.has_alarm(session):
                 self._gate.notify_unblocked(session)
         self._gate.release_all(Hold.ALARM)
+
+    def _notify_if_blocked(self, session: ClientConnection) -> None:
+        """A publisher that was paused already is not read, so no message of its own brings it to `charge`."""
+        if session.holds & Hold.ALARM and (block := self._block_of(session)) is not None:
+            self._gate.notify_blocked(session, block.reason)
 
     def _is_blocked_publisher(self, session: ClientConnection) -> bool:
         return (session.has_published or session.core.has_backlog) and self.has_alarm(session)

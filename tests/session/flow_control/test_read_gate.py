@@ -52,6 +52,36 @@ def test_a_condition_extends_any_pause_but_that_for_the_lease(
     assert not client.is_paused()
 
 
+@pytest.mark.parametrize("is_paused_first", [True, False])
+@pytest.mark.parametrize("is_quota", [False, True])
+def test_publisher_that_another_reason_has_paused_is_told_of_a_block(
+    is_paused_first: bool, is_quota: bool
+) -> None:
+    broker = Loopback()
+    clients = [broker.connect().login(capabilities=("connection.blocked",)).open() for _ in range(2)]
+    publisher, other = clients
+    context = context_of(broker.frontend)
+    publisher.publish("nowhere", b"x")
+
+    def block(is_on: bool) -> None:
+        if is_quota:
+            context.pressure.set_full_vhosts({"/": 1} if is_on else {})
+        else:
+            broker.frontend.set_shortage("low on disk" if is_on else None)
+
+    block(not is_paused_first)
+    ends = [context.gate.pace(session) for session in broker.frontend.sessions()]
+    block(True)
+    for end_pause in ends:
+        end_pause()
+    broker.run()
+    assert [type(each) for each in publisher.take_methods()] == [m.ConnectionBlocked]
+    assert [each.is_paused() for each in clients] == [True, False]
+    block(False)
+    broker.run()
+    assert (publisher.take_methods(), other.take_methods()) == ([m.ConnectionUnblocked()], [])
+
+
 def test_input_that_waits_for_the_lease_goes_behind_throttled_input() -> None:
     broker = limited(Scope.USER, "u", max_publish_rate=1)
     declare(broker, "q", {})
