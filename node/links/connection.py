@@ -88,13 +88,8 @@ class LinkConnection:
     def fail(self, reason: str) -> None:
         if not self.is_closed:
             self.close()
-            self.on_failure(f"{self.uri}: {printable(reason)}")
+            self.on_failure(f"{self.uri}: {reason}")
 
     def lost(self, reason: str) -> None:
         self._is_logged_in = False
         self.fail(reason)
-
-
-def printable(text: str) -> str:
-    """A broker's words, for a line of the log."""
-    return "".join([each if each.isprintable() else "?" for each in text])

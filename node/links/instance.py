@@ -295,7 +295,12 @@ class Instance:
 
     def _read_status(self) -> None:
         if self._link is not None:
-            self.status = self._link.status()
+            status = self._link.status()
+            if not (status.reason + status.last_error).isprintable():  # they quote other brokers
+                status = replace(
+                    status, reason=_printable(status.reason), last_error=_printable(status.last_error)
+                )
+            self.status = status
 
     def _fail(self, fault: Exception) -> None:
         self.abort()  # which returns its share of the budget
@@ -334,3 +339,7 @@ class Instance:
         except NoReply:  # it may have been applied, and the counts must not be added twice
             progress = progress._replace(remaining=None, checkpoint="")
         self._saved_progress, self._is_saving = progress, False
+
+
+def _printable(text: str) -> str:
+    return "".join([each if each.isprintable() else "?" for each in text])

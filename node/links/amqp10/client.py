@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Final
 from node.errors import AmqpError
 from node.links.amqp10 import capability, login, management
 from node.links.amqp10.session import Session
-from node.links.connection import LinkConnection, printable
+from node.links.connection import LinkConnection
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.protocols.amqp10.wire import frames
@@ -326,4 +326,4 @@ def append_error_text(fact: str, error: p.Error | None) -> str:
     if error is None:
         return fact
     text = f"{error.condition} - {error.description}" if error.description else error.condition
-    return f"{fact}: {printable(text[:ERROR_CHARS_MAX])}"
+    return f"{fact}: {text[:ERROR_CHARS_MAX]}"

@@ -122,8 +122,6 @@ class Bridge:
         checkpoints = [each.checkpoint[: None if self._is_upgraded() else 2] for each in sessions]
         return replace(
             self._status,
-            reason=_printable(self._status.reason),
-            last_error=_printable(self._status.last_error),
             forwarded=sum([each.forwarded for each in links])
             - sum([each.destination.skipped for each in sessions]),
             possible_duplicates=sum([each.possible_duplicates for each in links]),
@@ -188,7 +186,3 @@ class Bridge:
             self._set_state(State.RUNNING)
         else:
             self._set_state(State.STARTING)
-
-
-def _printable(text: str) -> str:
-    return text if text.isprintable() else "".join([each if each.isprintable() else "?" for each in text])
