@@ -41,6 +41,6 @@ def fill(node: Node, message: Callable[[int], bytes], count: int) -> None:
         assert client.is_alive()
         confirmed = 0
         for first in range(0, count, BURST):
-            client.send(b"".join(map(message, range(first, first + BURST))))
+            client.send(b"".join(map(message, range(first, min(first + BURST, count)))))
             while confirmed < (first if first + BURST < count else count):
                 confirmed = max(confirmed, int.from_bytes(client.wait(60, 80)[:8]))
