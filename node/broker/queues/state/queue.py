@@ -605,11 +605,10 @@ class Queue(CountedByOwner):
                 if excess <= 0:
                     break
                 excess_bytes = 0
-            # A backfill may have passed only some runs of a block.
-            is_by_block = not self.awaits_size_backfill if lane.returned.run_count else lane.packed
-            block = lane.next_block() if is_by_block else None
+            block = lane.next_block() if lane.packed or lane.returned.run_count else None
             if block is not None and (
-                excess >= packed.message_count(block) or excess_bytes > packed.size_of(block)
+                excess >= packed.message_count(block)
+                or (excess_bytes > packed.size_of(block) and self._knows_sizes_in(block))
             ):
                 count += self._dead_letter_block(lane, dropped, DeathReason.MAXLEN, now)
                 blocks += (block,)
@@ -630,6 +629,11 @@ class Queue(CountedByOwner):
     def awaits_size_backfill(self) -> bool:
         """Whether some runs may have a mean size until their backfill. No limit may drop messages by that."""
         return self.backfill_pending[1] > 0 and self.books.since_ms > 0
+
+    def _knows_sizes_in(self, block: bytes) -> bool:
+        """A backfill may have passed only some of its runs, and each replica cuts its blocks elsewhere."""
+        first, last = self.backfill_pending
+        return not (self.awaits_size_backfill and columns.positions_within(block, LOG_INDEX, first, last))
 
     def _oldest_ready_source(self) -> Lane | ParkedRuns:
         """The parked messages stand between the returned ones and the rest."""

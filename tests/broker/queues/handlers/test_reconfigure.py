@@ -9,6 +9,7 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands import EntryTraits
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.state.lane import BLOCK_RUNS
 from tests.broker.queues.driver import (
     HEADER_BYTES,
     REQUEST_ID,
@@ -62,6 +63,17 @@ def test_change_that_is_older_than_the_last_one_does_nothing(driver: Driver) -> 
     change(driver, 9, x_max_length=3)
     assert change(driver, 8, x_max_length=1) is None
     assert counts(driver) == (3, 0)
+
+
+def test_limit_drops_no_block_that_a_backfill_has_passed_in_part(driver: Driver) -> None:
+    """Each replica cuts its blocks elsewhere, so they would drop different messages."""
+    driver.queue()
+    for _ in range(3 * BLOCK_RUNS):
+        driver.run(enqueue([Q], 1, packed(1, 10)))
+    change(driver, x_max_length_bytes=10)
+    driver.run(driver.backfill_command(Q, 5))
+    assert counts(driver) == (3 * BLOCK_RUNS - 5, 0)
+    check(driver)
 
 
 def test_change_to_the_same_arguments_is_no_use_of_the_queue(driver: Driver) -> None:
