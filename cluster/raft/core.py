@@ -136,9 +136,12 @@ class Raft(RaftState):
         """Send entries to all members if a commit is late (lazy_followers.py). Returns whether to call again soon."""
         return leader.broadcast_if_stalled(self)
 
-    def report_snapshot(self, peer: int, *, ok: bool) -> None:
-        """The snapshot for a peer in `Ready.snapshots_wanted` was sent (`ok`), or could not be sent."""
-        leader.snapshot_reported(self, peer, ok=ok)
+    def report_snapshot(self, peer: int, *, ok: bool, index: int = 0) -> None:
+        """The snapshot for a peer in `Ready.snapshots_wanted` was sent (`ok`), or could not be sent.
+
+        `index` is that of the snapshot, if the log may have been cut up to there since it was wanted.
+        """
+        leader.snapshot_reported(self, peer, ok=ok, index=index)
 
     def log_compacted(self) -> None:
         self.log.log_compacted()

@@ -519,11 +519,12 @@ def peer_lost(raft: RaftState, peer: int) -> None:
         lead.transferee = 0
 
 
-def snapshot_reported(raft: RaftState, peer: int, *, ok: bool) -> None:
-    """The snapshot was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
+def snapshot_reported(raft: RaftState, peer: int, *, ok: bool, index: int) -> None:
+    """The snapshot of `index` was sent, or could not be. Go on when the peer answers, or after a heartbeat."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
     if progress is not None and progress.flow is ProgressState.SNAPSHOT:
+        progress.snapshot_index = max(progress.snapshot_index, index)
         progress.become_probe(paused=True, shipped=ok)
 
 

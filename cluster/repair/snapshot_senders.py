@@ -1,10 +1,11 @@
 """The snapshots that a node sends: to which members, how fast, what they pin, and when it gives up.
 
-A group is pinned from the offer until the member has caught up, so that the member finds the log after the snapshot.
-But a pinned log only grows. So the pin goes when the log is too long or the disk is low, and the transfer goes on
-without it, with the rows of the checkpoint in memory. The member then needs another snapshot, which brings only the
-live entries after the first one. Such a follow-up stands in for the log, and like the log it has no rate limit.
-Publishers who outrun even that are slowed (node/control/copy_pacing.py).
+A transfer pins the checkpoint that it reads. If that holds up the next checkpoints for too long, it takes the rows
+into memory instead. It also pins the log after the checkpoint, and that pin follows the member until it has caught up.
+
+The pin of the log goes if the member lacks too much of it, or if the disk is low. The member then needs another
+snapshot, which brings only the live entries after the first one. Such a follow-up stands in for the log, and like the
+log it has no rate limit. Publishers who outrun even that are slowed (node/control/copy_pacing.py).
 """
 
 from collections.abc import Callable, Mapping
@@ -28,7 +29,9 @@ STALLED_MS_MAX = 10_000
 NO_PROGRESS_GRACE_MS = 3_000
 """A pin without a transfer lasts for this long after the member has last asked for a snapshot or gained on the log."""
 SKIPPED_CHECKPOINTS_MAX = 32
-"""How long a pinned log may grow: 256 MiB, or 640,000 entries."""
+"""A restart replays what a pinned checkpoint has skipped: at most 256 MiB, or 640,000 entries."""
+PINNED_LOG_BYTES_MAX = 256 << 20
+"""Of the entries that the member still lacks."""
 
 TransferKey = tuple[int, int]
 """(group, member)"""
@@ -37,7 +40,7 @@ TransferKey = tuple[int, int]
 @dataclass(slots=True)
 class _Pin:
     moved_at_ms: int
-    match_index: int = 0
+    index: int  # the member has the log up to here, or gets a snapshot of that
 
 
 class SnapshotSenders:
@@ -172,13 +175,14 @@ class SnapshotSenders:
             self._end_transfer(key, ok=True)
 
     def _end_transfer(self, key: TransferKey, *, ok: bool) -> None:
-        self.transfers.pop(key).close()
-        if ok and key in self._pins:
-            self._pin(key)
+        (sender := self.transfers.pop(key)).close()
+        group = self._groups[key[0]]
+        if ok:
+            self._pins[key].moved_at_ms = self._clock.now_ms
+            group.compactor.unpin_checkpoint(key)
         else:
             self._unpin(key)
-        group = self._groups[key[0]]
-        group.raft.report_snapshot(key[1], ok=ok)
+        group.raft.report_snapshot(key[1], ok=ok, index=sender.meta.index)
         group.touch()
 
     def drop_peer(self, node: int) -> None:
@@ -204,34 +208,52 @@ class SnapshotSenders:
                 self._end_transfer(key, ok=False)
         for key in list(self._pins):
             try:
-                if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
-                    self._unpin(key)
+                self._loosen_pins(key, is_low_on_disk=is_low_on_disk)
             except DamagedRow:
                 self._on_damaged_checkpoint(key)
 
-    def _keeps_pin(self, key: TransferKey, *, is_low_on_disk: bool) -> bool:
-        group, sender = self._groups[key[0]], self.transfers.get(key)
-        if sender is not None and not sender.has_begun:
-            return True
-        if is_low_on_disk or group.compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX:
-            if sender is None or self._has_lost_checkpoint(sender):
-                return False
-            sender.read_ahead()
-            return sender.needs_checkpoint
-        pin, raft, peer = self._pins[key], group.raft, key[1]
-        progress = raft.progress.get(peer)
-        if (
-            progress is not None
-            and progress.match_index > pin.match_index
-            and not raft.is_peer_caught_up(peer)
-        ):
-            pin.moved_at_ms, pin.match_index = self._clock.now_ms, progress.match_index
-        return sender is not None or self._clock.now_ms - pin.moved_at_ms <= NO_PROGRESS_GRACE_MS
+    def _loosen_pins(self, key: TransferKey, *, is_low_on_disk: bool) -> None:
+        group, sender, pin = self._groups[key[0]], self.transfers.get(key), self._pins[key]
+        compactor = group.compactor
+        if sender is None:
+            self._follow_member(key, pin)
+            if self._clock.now_ms - pin.moved_at_ms > NO_PROGRESS_GRACE_MS:
+                self._unpin(key)
+                return
+        elif not sender.has_begun:
+            return
+        if is_low_on_disk or compactor.log_bytes_after(pin.index, group.applied) > PINNED_LOG_BYTES_MAX:
+            compactor.log_pins.pop(key, None)
+        is_overdue = (
+            key not in compactor.log_pins
+            or compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX
+        )
+        if is_overdue and key in compactor.checkpoint_pins:
+            if sender is not None and not self._has_lost_checkpoint(sender):
+                sender.read_ahead()
+                if sender.needs_checkpoint:
+                    return
+            compactor.unpin_checkpoint(key)
+
+    def _follow_member(self, key: TransferKey, pin: _Pin) -> None:
+        """The log goes behind a member that catches up, so that the bound counts only what it still lacks."""
+        group, peer = self._groups[key[0]], key[1]
+        progress = group.raft.progress.get(peer)
+        if progress is not None and progress.match_index > pin.index:
+            pin.index = progress.match_index
+            if key in group.compactor.log_pins:
+                group.compactor.log_pins[key] = pin.index
+            if not group.raft.is_peer_caught_up(peer):
+                pin.moved_at_ms = self._clock.now_ms
 
     def _pin(self, key: TransferKey) -> None:
-        self._pins[key] = _Pin(self._clock.now_ms)
-        self._groups[key[0]].compactor.pin_checkpoint(key)
+        compactor = self._groups[key[0]].compactor
+        self._pins[key] = _Pin(self._clock.now_ms, compactor.checkpoint.index)
+        compactor.log_pins[key] = compactor.checkpoint.index
+        compactor.pin_checkpoint(key)
 
     def _unpin(self, key: TransferKey) -> None:
+        compactor = self._groups[key[0]].compactor
         self._pins.pop(key, None)
-        self._groups[key[0]].compactor.unpin_checkpoint(key)
+        compactor.log_pins.pop(key, None)
+        compactor.unpin_checkpoint(key)

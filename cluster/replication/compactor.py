@@ -3,17 +3,21 @@
 Message bodies are stored only in the log, so compaction has two steps. Raft's log is cut at the checkpoint before the
 newest one, which leaves slow followers something to catch up from. The row of a compacted entry is trimmed when it has
 no live message either.
+
+A leader also keeps the entries that a lagging member has yet to get, up to a bound, because a snapshot in their place
+would close that member's clients. This holds up no checkpoint.
 """
 
 from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice
+from operator import itemgetter
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite, LogStore
 from cluster.raft.core import Raft
-from cluster.raft.progress import REPLICATE
+from cluster.raft.progress import REPLICATE, ProgressState
 from cluster.replication import checkpoint
 from cluster.replication.checkpoint import GroupState, StagedCheckpoint
 from cluster.replication.cut_changes import CutChanges
@@ -29,6 +33,10 @@ CHECKPOINT_ENTRIES = 20_000
 CHECKPOINT_TICKS = 5 * 60_000 // TICK_MS
 """The same for a quiet log. Else a new replica would replay hours of entries, of all groups at once, and keep the
 memory of that peak."""
+FOLLOWER_LAG_BYTES_MAX = 256 * 1024 * 1024
+"""A follower that lags by more gets a snapshot."""
+ENTRY_OVERHEAD_BYTES = 400
+"""An entry counts as so much more than its data. That bounds the number of entries, which one turn may have to cut."""
 FOLLOWER_WAIT_TICKS_MAX = 10_000 // TICK_MS
 """See `awaits_lagging_follower`."""
 QUIET_ENTRIES_MIN = 100
@@ -53,6 +61,7 @@ class Compactor:
         checkpoint: the position of the newest checkpoint.
         applied_bytes: the group adds the size of each entry that it applies.
         checkpoint_pins: the snapshot transfers and backups that read its rows, or wait to. Nothing changes under them.
+        log_pins: the log stays after each of these indexes, for a member that gets a snapshot or has just got one.
         is_saving: a checkpoint takes several turns. The group applies nothing meanwhile, or it might never end.
         is_writing: a checkpoint is on its way to the disk.
         is_damaged: the stored checkpoint cannot be read (cluster/repair/store_repair.py).
@@ -80,11 +89,13 @@ class Compactor:
             0, 0, 0, raft.configuration, machine.version
         )
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self._log_start_at_bytes = 0  # `applied_bytes` at the beginning of the log
+        # (index, `applied_bytes` there) from the beginning of the log on, at least one for each checkpoint's worth.
+        self._log_positions = [(0, 0)]
         self._budget = budget
         self.is_gathering_rows = self.is_saving = self.is_writing = False
         self.is_damaged = self.is_rewrite_due = False
         self.checkpoint_pins: set[object] = set()
+        self.log_pins: dict[object, int] = {}
         self.cut_changes = CutChanges()
         self._is_compaction_requested = self._is_checkpoint_requested = self._is_idle = False
         self._compacted_at_tick = raft.clock.ticks
@@ -119,6 +130,7 @@ class Compactor:
         self._machine.take_dead()
         self.cut_changes.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
+        self._log_positions = [(meta.index, self.applied_bytes)]
         self._is_compaction_requested = self.is_damaged = self.is_rewrite_due = False
 
     def detach(self) -> None:
@@ -126,7 +138,7 @@ class Compactor:
         self._request_turn = lambda: None
 
     def request(self) -> None:
-        """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
+        """Checkpoint and compact in the next turn. Two requests leave no applied entry in a log without pins."""
         self._is_compaction_requested = True
         self._request_turn()
 
@@ -160,6 +172,14 @@ class Compactor:
         """How many checkpoints the log since the newest one would be worth."""
         by_bytes = (self.applied_bytes - self._checkpoint_at_bytes) // CHECKPOINT_BYTES
         return max(by_bytes, (applied - self.checkpoint.index) // CHECKPOINT_ENTRIES)
+
+    def log_bytes_after(self, index: int, applied: int) -> int:
+        """What it costs to keep the applied entries after an index. It may be too high by one checkpoint's worth."""
+        _, at_bytes = self._log_positions[self._position_of(index)]
+        return self.applied_bytes - at_bytes + ENTRY_OVERHEAD_BYTES * (applied - index)
+
+    def _position_of(self, index: int) -> int:
+        return max(bisect_right(self._log_positions, index, key=itemgetter(0)) - 1, 0)
 
     def gather(self) -> Mapping[bytes, bytes | None]:
         """The rows in which the present state differs from the newest checkpoint. The next one follows soon."""
@@ -232,7 +252,7 @@ class Compactor:
     def compact_if_old(self, applied: int) -> None:
         """A log that grows slowly is compacted by time."""
         is_old = self._raft.clock.ticks - self._compacted_at_tick >= CHECKPOINT_TICKS
-        is_large = self.applied_bytes - self._log_start_at_bytes >= QUIET_BYTES_MIN
+        is_large = self.applied_bytes - self._log_positions[0][1] >= QUIET_BYTES_MIN
         if is_old and (is_large or applied - self._first_index() >= QUIET_ENTRIES_MIN):
             self.request()
 
@@ -247,6 +267,8 @@ class Compactor:
             self.is_gathering_rows = False
         if self.checkpoint_pins or self.is_writing:
             self.is_saving = False
+            if self.applied_bytes - self._log_positions[-1][1] >= CHECKPOINT_BYTES:
+                self._log_positions.append((applied, self.applied_bytes))
             return
         if self._is_sweeping and not self._indexes_to_trim:
             self._sweep(applied)
@@ -341,14 +363,32 @@ class Compactor:
         self.is_damaged = self.is_rewrite_due = False
 
     def _compact(self, write: GroupWrite) -> None:
-        """Let the log begin after the checkpoint before this one. Checkpoints of an idle group do not count."""
+        """Cut the log at the checkpoint before this one, or earlier. Checkpoints of an idle group do not count."""
         previous, self._next_compaction_point = self._next_compaction_point, self.checkpoint
-        if previous.index >= self._first_index():
-            write.compact_to, write.compact_term = previous.index, previous.term
-        self._log_start_at_bytes = self._compacted_at_bytes
+        compacted = self._first_index() - 1
+        compact_to = max(compacted, min([previous.index, *self.log_pins.values(), *self._follower_indexes()]))
+        if compact_to > compacted:
+            write.compact_to = compact_to
+            write.compact_term = self._store.view(self._group).term(compact_to)
+        del self._log_positions[: self._position_of(compact_to)]
+        self._log_positions.append((self.checkpoint.index, self.applied_bytes))
         self._compacted_at_bytes, self._is_compaction_requested = self.applied_bytes, False
         self._compacted_at_tick = self._raft.clock.ticks
-        self._find_trims(previous.index)
+        self._find_trims(compact_to)
+
+    def _follower_indexes(self) -> list[int]:
+        """How far the followers are for which the log is kept. A requested compaction waits for none."""
+        lead = self._raft.leadership
+        if lead is None or self._is_compaction_requested:
+            return []
+        compacted = self._first_index() - 1
+        return [
+            each.match_index
+            for each in lead.peers
+            if each.flow is REPLICATE
+            or (each.flow is ProgressState.PROBE and each.is_active and each.match_index >= compacted)
+            if self.log_bytes_after(each.match_index, self.checkpoint.index) <= FOLLOWER_LAG_BYTES_MAX
+        ]
 
     def _find_trims(self, compact_to: int) -> None:
         """Find the rows that may go once the checkpoint is durable: they are compacted, and have no live message.

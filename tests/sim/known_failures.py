@@ -16,12 +16,7 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {
-    Case("swarm", "safety", 143): KnownFailure(
-        "no progress: the moves end",
-        "with small parts and a short log, each snapshot is outdated when it ends, so a follower stays behind",
-    ),
-}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {}
 
 
 def surprise(case: Case, failure: str) -> str:

@@ -137,6 +137,11 @@ PACKING: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 )
 """Small ones pack a few returned messages like a backlog."""
 
+LAGS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
+    (cluster.replication.compactor, "FOLLOWER_LAG_BYTES_MAX", (0, 0, 5_000, 256 << 20)),
+)
+"""Small ones send snapshots to followers that serve clients. The largest is the product's."""
+
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.membership.manager, "CONTROL_LOOP_TICKS", (1, 1, 3, 10)),
     (cluster.membership.reconfiguration, "TRANSFER_BACKOFF_MS", (200, 1_000)),
@@ -243,7 +248,9 @@ class Limits:
             ),
             (request_batcher, "BATCH_REQUESTS_MAX", crowds.choice((2, request_batcher.BATCH_REQUESTS_MAX))),
         ]
-        limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS + PACKING]
+        limits.constants += [
+            (owner, name, apart.choice(values)) for owner, name, values in FANOUTS + PACKING + LAGS
+        ]
         limits.fault_ms = rng.choice((10, 30, 80))
         limits.actor_ms = rng.choice((10, 30, 80))
         limits.election_ticks = rng.choice((3, 5, 10))
@@ -269,6 +276,12 @@ class Limits:
         self.dead_node_ms = self.silent_ms_max + 100 if dead_node_ms is None else dead_node_ms
         self.fault_ms = rng.choice((60, 150, 400))
         self.actor_ms = rng.choice((80, 200))
+
+    def allow_lags(self) -> None:
+        """Within `applied`: a bound below the lag of a healthy follower is a fault, and ends with the others."""
+        for module, name, values in LAGS:
+            if any(each[:2] == (module, name) for each in self.constants):
+                setattr(module, name, max(values))
 
     @contextmanager
     def applied(self) -> Iterator[None]:

@@ -385,6 +385,7 @@ class Run:
         with self.step_of_its_own():
             self.clocks.set_right()
             self.faults.stop()
+            self.limits.allow_lags()
         self.wait(300)
         for node in list(self.world.nodes):
             # Its crash was scheduled before the faults stopped, and came after.

@@ -26,6 +26,8 @@ ENTRY_BYTES = 10_000
 KEEP, PASS = b"k" * ENTRY_BYTES, b"p" * ENTRY_BYTES
 """An entry that stays live, and one that is dead at once."""
 RATE = 100_000
+LAG_ENTRIES_MAX = 96
+"""32 checkpoints of three entries."""
 
 
 class KeepingMachine(ListMachine):
@@ -153,4 +155,6 @@ class Copy:
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_BYTES", 3 * ENTRY_BYTES)
+    monkeypatch.setattr("cluster.replication.compactor.FOLLOWER_LAG_BYTES_MAX", LAG_ENTRIES_MAX * ENTRY_BYTES)
+    monkeypatch.setattr("cluster.repair.snapshot_senders.PINNED_LOG_BYTES_MAX", LAG_ENTRIES_MAX * ENTRY_BYTES)
     monkeypatch.setattr("cluster.repair.snapshot.PART_BYTES_MAX", ENTRY_BYTES)

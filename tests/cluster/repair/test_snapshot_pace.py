@@ -86,7 +86,7 @@ def test_a_copy_under_a_load_above_its_rate_finishes_and_pins_a_bounded_log() ->
 
     copy.finish(load)
     assert len(lengths) > 600
-    assert 90 < max(lengths) < 130  # 32 checkpoints of three entries, and those until the next look
+    assert 90 < max(lengths) < 130  # the bound, and the entries until the next look
     assert copy.copied_bytes() < copy.backlog_bytes * 1.1
 
 
@@ -101,7 +101,7 @@ def test_a_copy_finishes_though_the_backlog_grows_faster_than_its_rate(limited: 
 
 @pytest.mark.long
 def test_a_pin_lasts_while_the_member_gains_on_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.repair.snapshot_senders.SKIPPED_CHECKPOINTS_MAX", 1000)
+    monkeypatch.setattr("cluster.repair.snapshot_senders.PINNED_LOG_BYTES_MAX", 3_000 * ENTRY_BYTES)
     monkeypatch.setattr("cluster.raft.leader.window_bytes", lambda *_: 500_000)
     copy = Copy({LATE: RATE}, entries=400)
     copy.world.start(LATE)
@@ -131,7 +131,7 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
 
 def led_group(gid: int, live: int = 1_000) -> Mock:
     """Member 4 lacks two entries."""
-    group = Mock(id=gid, compactor=Mock(is_writing=False, checkpoint=Mock(index=5_000)))
+    group = Mock(id=gid, compactor=Mock(is_writing=False, checkpoint=Mock(index=5_000), log_pins={}))
     group.compactor.is_damaged = False
     group.raft.progress = {4: Mock(match_index=4_998)}
     group.machine = Mock(is_counting=False, live=lambda: range(live))

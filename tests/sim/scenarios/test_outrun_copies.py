@@ -234,7 +234,7 @@ def outrun_replica(monkeypatch):
 
 @pytest.mark.parametrize("pinned", [2, 1_000], ids=["by snapshots", "by the log"])
 def test_replica_catches_up_over_a_slow_link(outrun_replica, monkeypatch, pinned):
-    monkeypatch.setattr(snapshot_senders, "SKIPPED_CHECKPOINTS_MAX", pinned)
+    monkeypatch.setattr(snapshot_senders, "PINNED_LOG_BYTES_MAX", pinned * compactor.CHECKPOINT_BYTES)
     cluster, flood = outrun_replica
     raft = replica_at(cluster.cores[LEADER], record_of(cluster).group).raft
     until(cluster, lambda: raft.is_peer_caught_up(3), 40_000)
