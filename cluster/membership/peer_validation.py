@@ -236,6 +236,8 @@ class PeerValidator:
 
     def _check_repair_reply(self, reply: RepairReply) -> None:
         group = self.check_group(reply.group, 0)
+        if reply.checkpoint is not None:
+            self._check_snapshot_meta(reply.group, reply.checkpoint)
         for entry in reply.entries:
             if entry.index != reply.index:
                 raise PeerProtocolError(f"another entry of group {reply.group} than {reply.index}")

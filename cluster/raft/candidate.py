@@ -29,7 +29,7 @@ SCAN_BYTES_MAX = 1 << 20
 def campaign(raft: RaftState) -> None:
     """Request pre-votes, unless this member must not campaign."""
     raft.reset_election_timer()
-    if can_campaign(raft) or (_is_eligible(raft) and damaged_entries.can_hand_over(raft)):
+    if can_campaign(raft) or (_is_eligible(raft) and damaged_entries.begin_hand_over(raft)):
         _become_pre_candidate(raft)
 
 
@@ -44,7 +44,7 @@ def can_campaign(raft: RaftState) -> bool:
       and elect two leaders.
     """
     log = raft.log
-    if not _is_eligible(raft):
+    if not (_is_eligible(raft) and is_voter(raft.configuration, raft.id)):
         return False
     index = log.applied + 1
     while index <= log.commit:
@@ -60,7 +60,7 @@ def can_campaign(raft: RaftState) -> bool:
 
 def _is_eligible(raft: RaftState) -> bool:
     log = raft.log
-    if raft.role is Role.LEADER or raft.recovering or not is_voter(raft.configuration, raft.id):
+    if raft.role is Role.LEADER or raft.recovering:
         return False
     return log.pending_snapshot is None and log.installing is None and raft.ticks >= raft.no_campaign_until
 

@@ -11,16 +11,19 @@ its log. The transfer reports that with `on_snapshot_unavailable`.
 
 There is one exception. If no member has the entry, only a snapshot from a peer that has applied it helps, so that peer
 must lead. But its log may be too short to win. Then this member is elected only to hand its log and the leadership
-over to that peer: see `can_hand_over`.
+over to that peer: see `begin_hand_over`. If no member has applied the entry either, the group needs a recovery
+(cluster/recovery/plan.py).
 
 An entry that is not known to be committed may be on this disk alone. If it is damaged, the whole replica counts as
 damaged.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 
-from cluster.interfaces import DamagedRow, RepairPending
+from cluster.interfaces import RepairPending
 from cluster.raft.log import RaftLog
+from cluster.raft.membership import MembershipRefused, apply_change, decode_change, is_voter
 from cluster.raft.state import RaftState
 from cluster.types import Entry, EntryKind
 
@@ -45,27 +48,39 @@ def intact_entries(log: RaftLog, first: int, last: int) -> Iterator[Entry]:
 
 def successor_of(raft: RaftState) -> int:
     """The peer that is past the damaged entry at which this member is stuck. 0: there is none."""
-    index, peer = raft.successor
-    return peer if index == raft.log.applied + 1 and index in raft.log.damaged else 0
+    log = raft.log
+    if raft.successor is None or log.applying_index > log.applied or log.applied + 1 not in log.damaged:
+        return 0
+    peer, checkpoint = raft.successor
+    return peer if checkpoint.index > log.applied else 0
 
 
-def can_hand_over(raft: RaftState) -> bool:
-    """Whether this member has a successor, and may campaign although it cannot read its next entry.
+def begin_hand_over(raft: RaftState) -> bool:
+    """Whether this member may campaign for its successor. If so, it takes the configuration that it needs for that.
 
-    That entry may be a membership change. If no other one can follow it in this log, the configuration is still at most
-    one change too old. A forced configuration is more than one change, but it is the first entry of its term.
+    That is the one which it would have after applying its committed log, so it is a candidate like any other
+    (`can_campaign`). The successor's checkpoint stands in for the entries up to there, which need not be readable. The
+    member takes its own configuration again when it becomes a follower, which it does before it applies anything.
     """
     log = raft.log
-    index = log.applied + 1
-    if not successor_of(raft) or index == log.last_index or log.term(index) != log.term(index - 1):
+    if raft.successor is None or not successor_of(raft):
         return False
-    try:
-        harmless = sum(
-            entry.kind != EntryKind.MEMBERSHIP for entry in intact_entries(log, index + 1, log.last_index)
-        )
-    except DamagedRow:
+    peer, checkpoint = raft.successor
+    if checkpoint.index >= log.last_index or not log.matches(checkpoint.index, checkpoint.term):
+        return False  # the successor's log is long enough to get this member's vote
+    log.commit_to(checkpoint.index)
+    configuration, intact = checkpoint.configuration, 0
+    for entry in intact_entries(log, checkpoint.index + 1, log.commit):
+        intact += 1
+        if entry.kind == EntryKind.MEMBERSHIP:
+            with suppress(MembershipRefused):
+                configuration = apply_change(configuration, decode_change(entry.data))
+    if intact < log.commit - checkpoint.index:
         return False
-    return harmless == log.last_index - index
+    if not (is_voter(configuration, raft.id) and is_voter(configuration, peer)):
+        return False
+    raft.own_configuration, raft.configuration = raft.applied_configuration, configuration
+    return True
 
 
 def blocks_followers(raft: RaftState) -> bool:
@@ -91,5 +106,9 @@ def on_snapshot_unavailable(raft: RaftState) -> None:
 
 
 def on_repaired(raft: RaftState, index: int) -> None:
-    if raft.log.damaged.pop(index, None) is not None and raft.leadership is not None:
+    if raft.log.damaged.pop(index, None) is None:
+        return
+    if raft.own_configuration is not None and not successor_of(raft):
+        raft.become_follower(raft.term, 0)
+    elif raft.leadership is not None:
         raft.leadership.wants_broadcast = True

@@ -13,7 +13,7 @@ from collections.abc import Collection, Sequence
 
 from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.raft.state import RaftState
-from cluster.types import Entry, EntryKind
+from cluster.types import Entry, EntryKind, SnapshotMeta
 
 PAUSE_ELECTION_TIMEOUTS = 10
 """A pause ends by itself after so many election timeouts: whoever asked for it may have died."""
@@ -24,6 +24,18 @@ def pause(raft: RaftState) -> None:
     """Neither lead nor campaign for a while. Once all members are paused, their logs stand still."""
     raft.become_follower(raft.term, 0)
     raft.no_campaign_until = raft.ticks + PAUSE_ELECTION_TIMEOUTS * raft.options.election_ticks
+
+
+def replace_log(raft: RaftState, meta: SnapshotMeta) -> None:
+    """Before `force`, if no member can get past a damaged entry: let the applied state stand for the whole log.
+
+    `meta` lies beyond the logs of all members, in the new term. So none of them has to truncate what it knows to be
+    committed: each gets the state as a snapshot.
+    """
+    raft.become_follower(raft.term, 0)
+    raft.log.restore(meta)
+    raft.applying.clear()
+    raft.applying_bytes = 0
 
 
 def force(

@@ -13,7 +13,7 @@ from cluster.raft.ready import ROLE_TRANSITIONS, ReadState, Role, SoftState
 from cluster.raft.rpc import (
     RaftMessage,
 )
-from cluster.types import HardState
+from cluster.types import Configuration, HardState, SnapshotMeta
 
 CAUGHT_UP_LAG_MAX = 64
 """A member that lacks no more entries than this gets them quickly enough for a leadership transfer."""
@@ -121,6 +121,7 @@ class RaftState:
         "no_campaign_until",
         "number",
         "options",
+        "own_configuration",
         "read_states",
         "recovered_number",
         "recovering",
@@ -159,7 +160,9 @@ class RaftState:
         self.term, self.voted_for = self.stored.term, self.stored.vote
         self.recovering = self.stored.recovering
         self.recovered_number = 0  # the Ready that stores the end of the recovery, until it is durable
-        self.successor = (0, 0)  # a damaged entry, and a peer that is past it; see damaged_entries.py
+        # See damaged_entries.py: a peer with its checkpoint, and the configuration that a hand-over has set aside.
+        self.successor: tuple[int, SnapshotMeta] | None = None
+        self.own_configuration: Configuration | None = None
         self.leader = 0
         self.leadership: Leadership | None = None
         self.votes: dict[int, bool] = {}
@@ -190,6 +193,11 @@ class RaftState:
     @property
     def applied(self) -> int:
         return self.log.applied
+
+    @property
+    def applied_configuration(self) -> Configuration:
+        """As of the last applied entry. Only during a hand-over is `configuration` a later one."""
+        return self.own_configuration or self.configuration
 
     @property
     def last_index(self) -> int:
@@ -253,6 +261,7 @@ class RaftState:
         if term > self.term:
             self.term, self.voted_for = term, 0
         self.enter(Role.FOLLOWER, leader=leader)
+        self.configuration, self.own_configuration = self.applied_configuration, None
         self.snapshots_wanted = []
         self.reset_election_timer()
 

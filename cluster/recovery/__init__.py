@@ -7,5 +7,7 @@ Each group loses another amount, so their states no longer fit together (ADR 61)
 - A shard that went back is told so, because its clients remember what it has lost (cluster/replication/rollback.py).
 - Gateways end their epochs, because they may have seen higher indexes and terms.
 
+A recovery also restarts a group that waits for a committed entry which no replica can read. That needs no lost node.
+
 Until a second voter has caught up, a restarted group confirms from one copy.
 """

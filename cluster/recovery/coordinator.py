@@ -43,7 +43,7 @@ def survey(survivor: Host, names: Collection[str], paused: Sequence[GroupRestart
             survivor.adopt_roster(each)
         if all(each.revision == roster.revision for each in rosters):
             reports = _decode_reports(roster, replies)
-            plan = make_plan(roster, names, reports)
+            plan = make_plan(roster, names, reports, is_running=bool(paused))
             _check_coordinator(survivor.membership.node, plan, reports)
             return plan
 

@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.multiraft.host import Host
 from cluster.raft import forced
+from cluster.raft.damaged_entries import intact_entries
 from cluster.recovery.plan import GroupRestart
 from cluster.recovery.survey import Loss, ReplicaReport, describe
 from cluster.replication import version
@@ -13,12 +14,14 @@ from cluster.replication.group import Group
 from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.rollback import DATA_LOSS_FLAG, ORIGIN
 from cluster.roster import Roster
-from cluster.types import EntryKind, Query
+from cluster.types import EntryKind, Query, SnapshotMeta
 
 Reply = dict[str, Any]
 """It is sent as JSON."""
 RepairCommands = Callable[[int], bytes]
 """The commands that a group must apply before any group goes on with fewer entries than it had."""
+RepeatableCommands = Callable[[int, bytes], bytes]
+"""Of a group's batch, the commands that mean the same although an entry before it is lost."""
 
 # The epoch of `ORIGIN` records what happened: generation, one bit for whether the group was emptied, term,
 # `DATA_LOSS_FLAG`.
@@ -44,7 +47,9 @@ class RecoveryStep(Query, about="recovery step"):
     keepers: Sequence[tuple[int, Collection[int]]] = ()
 
 
-def run_step(survivor: Host, step: RecoveryStep, repairs: RepairCommands) -> Reply:
+def run_step(
+    survivor: Host, step: RecoveryStep, repairs: RepairCommands, repeatable: RepeatableCommands
+) -> Reply:
     """The reply has the roster as it was before this step. So a roster in a reply is stored already."""
     known, roster = survivor.membership.roster, Roster.decode(step.roster.encode())
     survivor.adopt_roster(roster)
@@ -53,9 +58,8 @@ def run_step(survivor: Host, step: RecoveryStep, repairs: RepairCommands) -> Rep
         for gid, source, end, term, loss in step.force:
             if source == survivor.membership.node and gid in survivor.replicas.groups:
                 restart = GroupRestart(gid, source, (end[0], end[1]), term, Loss(loss))
-                _force_restart(
-                    survivor, restart, keepers.get(gid, survivor.membership.roster.members), repairs(gid)
-                )
+                members = keepers.get(gid, survivor.membership.roster.members)
+                _force_restart(survivor, restart, members, repairs(gid), repeatable)
     for gid, node in step.create:
         if node == survivor.membership.node:
             survivor.replicas.create(gid)
@@ -87,25 +91,65 @@ def _pause(survivor: Host, gids: Collection[int]) -> None:
             group.touch()
 
 
-def _force_restart(survivor: Host, restart: GroupRestart, members: Collection[int], commands: bytes) -> None:
+def _force_restart(
+    survivor: Host,
+    restart: GroupRestart,
+    members: Collection[int],
+    commands: bytes,
+    repeatable: RepeatableCommands,
+) -> None:
     """Does nothing if the replica has changed since the plan was made."""
     group = survivor.replicas.groups[restart.group]
     raft, roster = group.raft, survivor.membership.roster
-    if (raft.log.last_term, raft.last_index) != restart.end or raft.term >= restart.term:
-        return
-    if group.installing or raft.log.pending_snapshot is not None:
+    if restart.loss is Loss.DAMAGED:
+        has_changed = raft.last_index > restart.end[1] or group.is_applying
+    else:
+        has_changed = (raft.log.last_term, raft.last_index) != restart.end
+    if has_changed or raft.term >= restart.term or group.installing or raft.log.pending_snapshot is not None:
         return
     losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
     flags = (_EMPTIED_FLAG if Loss.ALL in losses else 0) | (DATA_LOSS_FLAG if losses else 0)
     epoch = recovery_epoch(roster, restart.term) | flags
-    entries = [
-        (EntryKind.BATCH, BATCH_HEADER.pack(ORIGIN, epoch, 1) + commands),
-        (EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(ORIGIN, epoch)),
+    entries: list[tuple[int, bytes]] = []
+    batches = [commands]
+    if restart.loss is Loss.DAMAGED:
+        entries, repeated = _pass_damage(group, restart, survivor.upgrade.reached, repeatable)
+        batches = [*repeated, commands]
+    elif not raft.last_index:  # its queues must not be created by the rules of the first version
+        entries = [(EntryKind.VERSION, version.encode(survivor.upgrade.reached))]
+    entries += [
+        (EntryKind.BATCH, BATCH_HEADER.pack(ORIGIN, epoch, seq) + batch)
+        for seq, batch in enumerate(batches, 1)
     ]
-    if not raft.last_index:  # its queues must not be created by the rules of the first version
-        entries.insert(0, (EntryKind.VERSION, version.encode(survivor.upgrade.reached)))
+    entries.append((EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(ORIGIN, epoch)))
     forced.force(raft, restart.term, members, entries)
     group.touch()
+
+
+def _pass_damage(
+    group: Group, restart: GroupRestart, reached: int, repeatable: RepeatableCommands
+) -> tuple[list[tuple[int, bytes]], list[bytes]]:
+    """Replace the log by the applied state. Returns the entries that must come first, and the commands to repeat.
+
+    A group cannot just skip an entry: later acks would settle other messages. The sessions end before the repeated
+    commands, so that none of their consumers takes a message.
+    """
+    raft, newest, batches = group.raft, max(reached, group.version), []
+    for entry in intact_entries(raft.log, group.applied + 1, raft.last_index):
+        if entry.kind == EntryKind.VERSION:
+            newest = max(newest, version.decode(entry.data))
+        elif entry.kind == EntryKind.BATCH and (commands := repeatable(group.id, entry.data)):
+            batches.append(commands)
+    meta = SnapshotMeta(
+        restart.end[1] + 1, restart.term, group.last_ts, raft.applied_configuration, group.version
+    )
+    forced.replace_log(raft, meta)
+    group.staged = group.compactor.take_all_rows()
+    entries: list[tuple[int, bytes]] = []
+    if newest > group.version:
+        entries.append((EntryKind.VERSION, version.encode(newest)))
+    entries += [(EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(*each)) for each in group.origins.alive()]
+    return entries, batches
 
 
 def recovery_epoch(roster: Roster, term: int) -> int:

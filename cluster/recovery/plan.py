@@ -32,7 +32,10 @@ class Report(NamedTuple):
 
 
 class GroupRestart(NamedTuple):
-    """A group goes on from the log of `source`, which has the `end` of `ReplicaReport`, in a new term."""
+    """A group goes on from the log of `source`, which has the `end` of `ReplicaReport`, in a new term.
+
+    With `Loss.DAMAGED`, it goes on from the state of `source`, and `end` is that of the longest log.
+    """
 
     group: int
     source: int
@@ -67,19 +70,32 @@ class Plan:
         return f"{zlib.crc32(ascii(shown).encode()):08x}"
 
 
-def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Report]) -> Plan:
-    """`reports`: of the members that have answered, by id. Raises ChangeRefused."""
+def make_plan(
+    roster: Roster, names: Collection[str], reports: Mapping[int, Report], *, is_running: bool = False
+) -> Plan:
+    """Without `names`, only the groups restart that have lost an entry to damage. Raises ChangeRefused.
+
+    Args:
+        reports: of the members that have answered, by id.
+        is_running: the caller has begun this recovery, so `roster` is the one that it has made.
+    """
     lost = _lost_members(roster, names, reports)
+    is_begun = not lost if names else is_running
     survivors = [node for node in roster.members if node not in lost]
     _check_survivors(roster, survivors, reports)
-    if lost:
+    if not is_begun:
         roster = _with_logged_shards(roster, [reports[node].replicas[METADATA_GROUP] for node in survivors])
     by_group = [
         [reports[node].replicas[gid] for node in survivors if gid in reports[node].replicas]
         for gid in range(len(roster.placements))
     ]
     planned = [_plan_group(gid, replicas, survivors) for gid, replicas in enumerate(by_group)]
-    restarts = tuple([each for each in planned if each is not None])
+    restarts = tuple([each for each in planned if each is not None and (names or each.loss is Loss.DAMAGED)])
+    if not (names or restarts):
+        raise ChangeRefused(
+            "no group waits for an entry that is damaged on all nodes: "
+            "if a majority is lost for good, name its nodes in --lost"
+        )
     if lost and not restarts:
         gone = " ".join(dict.fromkeys([roster.members[node].profile.node_name for node in lost]))
         first = "add nodes, and then " if len(roster.node_names_of(survivors)) < roster.replicas else ""
@@ -88,10 +104,10 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
             "removes nodes without any loss"
         )
     keepers = {each.group: tuple([replica.node for replica in by_group[each.group]]) for each in restarts}
-    earlier = [(gid, each.loss) for gid, replicas in enumerate(by_group) for each in replicas if not lost]
+    earlier = [(gid, each.loss) for gid, replicas in enumerate(by_group) for each in replicas if is_begun]
     losses = worst_losses([*earlier, *[(each.group, each.loss) for each in restarts]])
-    fencing = _roster_without(roster, lost) if lost else roster
-    return Plan(tuple(sorted(set(names))), fencing, not lost, restarts, keepers, losses)
+    fencing = roster if is_begun else _roster_without(roster, lost)
+    return Plan(tuple(sorted(set(names))), fencing, is_begun, restarts, keepers, losses)
 
 
 def worst_losses(losses: Iterable[tuple[int, Loss]]) -> dict[int, Loss]:
@@ -149,9 +165,13 @@ def _with_logged_shards(roster: Roster, metadata: Sequence[ReplicaReport]) -> Ro
 
 def _plan_group(gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence[int]) -> GroupRestart | None:
     """None: the group goes on by itself."""
+    term = max([replica.term for replica in replicas], default=0) + 1
+    if _has_lost_entry(replicas):
+        source = max(replicas, key=lambda replica: (replica.applied, replica.is_whole, -replica.node))
+        longest = max(replicas, key=lambda replica: replica.last_index)
+        return GroupRestart(gid, source.node, longest.end, term, Loss.DAMAGED)
     if any(_can_lead(replica, replicas) for replica in replicas):
         return None
-    term = max([replica.term for replica in replicas], default=0) + 1
     if not any(replica.last_index for replica in replicas):
         if gid == METADATA_GROUP:
             raise ChangeRefused(
@@ -166,6 +186,12 @@ def _plan_group(gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence
     else:
         loss = Loss.NEWEST if whole else Loss.UNKNOWN
     return GroupRestart(gid, source.node, source.end, term, loss)
+
+
+def _has_lost_entry(replicas: Sequence[ReplicaReport]) -> bool:
+    """Whether no replica can get past some committed entry (cluster/raft/damaged_entries.py)."""
+    damaged = {entry for replica in replicas for entry in replica.damaged}
+    return any(not any(replica.can_supply(*entry) for replica in replicas) for entry in damaged)
 
 
 def choose_source(replicas: Sequence[ReplicaReport]) -> ReplicaReport:

@@ -17,6 +17,7 @@ class Loss(StrEnum):
 
     NONE = "none"  # no majority could commit without a survivor
     NEWEST = "newest"  # whatever the lost nodes have committed among themselves
+    DAMAGED = "damaged"  # an entry that no replica can read, and all but the messages of the later ones
     UNKNOWN = "unknown"  # the survivors were still copying the group, so any amount may be missing
     ALL = "all"  # no survivor has a copy, so the shard restarts empty
 
@@ -33,6 +34,7 @@ class ReplicaReport:
         version: the highest that its state or its log names.
         loss: what the group has lost in the present recovery already.
         added_shards: of the newest roster in the metadata's log that is not applied. Later entries may use them.
+        damaged: (index, term) of the committed entries after `applied` that it cannot read.
     """
 
     node: int
@@ -45,6 +47,8 @@ class ReplicaReport:
     version: int
     loss: Loss = Loss.NONE
     added_shards: tuple[tuple[int, ...], ...] = ()
+    applied: int = 0
+    damaged: tuple[tuple[int, int], ...] = ()
 
     @property
     def end(self) -> tuple[int, int]:
@@ -53,10 +57,18 @@ class ReplicaReport:
 
     def covers(self, other: "ReplicaReport") -> bool:
         """Whether this replica has every entry that the other one knows to be committed."""
-        if other.commit <= self.commit:
+        return self._has_committed_entry(other.commit, other.terms[0][1])
+
+    def can_supply(self, index: int, term: int) -> bool:
+        """Whether this replica has an intact copy of a committed entry, or the state after it."""
+        return self._has_committed_entry(index, term) and (index, term) not in self.damaged
+
+    def _has_committed_entry(self, index: int, term: int) -> bool:
+        if index <= self.commit:
             return True
-        term = max([term for index, term in self.terms if index <= other.commit])
-        return other.commit <= self.last_index and term == other.terms[0][1]
+        return index <= self.last_index and term == max(
+            [each for start, each in self.terms if start <= index]
+        )
 
     def encode(self) -> dict[str, Any]:
         return asdict(self)
@@ -78,6 +90,8 @@ class ReplicaReport:
             version=fields["version"],
             loss=Loss(fields.get("loss", Loss.NONE)),
             added_shards=tuple(map(tuple, fields.get("added_shards", ()))),
+            applied=fields.get("applied", 0),
+            damaged=tuple([(index, term) for index, term in fields.get("damaged", ())]),
         )
 
 
@@ -86,7 +100,7 @@ def describe(raft: Raft, group: int, applied_version: int) -> ReplicaReport:
     log = raft.log
     terms, configurations, newest = (
         [(log.commit, log.term(log.commit))],
-        [raft.configuration],
+        [raft.applied_configuration],
         applied_version,
     )
     added_shards: tuple[tuple[int, ...], ...] = ()
@@ -111,4 +125,6 @@ def describe(raft: Raft, group: int, applied_version: int) -> ReplicaReport:
         not raft.recovering,
         newest,
         added_shards=added_shards,
+        applied=log.applied,
+        damaged=tuple([(index, log.term(index)) for index in sorted(log.damaged) if index > log.applied]),
     )

@@ -15,7 +15,7 @@ from cluster.cluster_time import Clock
 from cluster.interfaces import DamagedRow, GroupWrite, LogStore, LostEntry, RepairPending
 from cluster.membership.peer import Peer
 from cluster.raft import damaged_entries
-from cluster.raft.membership import members
+from cluster.raft.membership import is_voter, members
 from cluster.repair.decision import Copy, Extent, Need, Situation, Step, decide
 from cluster.repair.resync import ResyncLock
 from cluster.replication import hollow, roster_register
@@ -24,7 +24,7 @@ from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, Entry, EntryKind
+from cluster.types import METADATA_GROUP, Entry, EntryKind, SnapshotMeta
 
 RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
@@ -46,9 +46,11 @@ class PendingRepair:
         requested_ms: when it was last requested from a member; 0: never.
         attempts: how often members were asked.
         holders: the peers that may have it, as of the last request.
-        members_without_copy: members that have no undamaged copy of it either.
+        members_without_copy: members that have no undamaged copy of it either, with their replies.
         members_asking: those that request it too. Until they have applied it, they answer no request for it.
+        need: as of the last request.
         awaits_rebuild: only a rebuild gets this replica past it, and the group cannot do without the replica now.
+        is_beyond_repair: this replica must apply it, all peers run, and none has supplied it or has the state after it.
         is_awaited: False if only the scrubber has asked. Such a repair ends before the entry would be given up.
     """
 
@@ -57,9 +59,11 @@ class PendingRepair:
     requested_ms: int = 0
     attempts: int = 0
     holders: tuple[int, ...] = ()
-    members_without_copy: dict[int, None] = field(default_factory=dict)
+    members_without_copy: dict[int, RepairReply] = field(default_factory=dict)
     members_asking: dict[int, None] = field(default_factory=dict)
+    need: Need = Need.READER
     awaits_rebuild: bool = False
+    is_beyond_repair: bool = False
     is_awaited: bool = True
 
 
@@ -72,6 +76,7 @@ class OverdueRepair:
     since_ms: int
     away: tuple[int, ...]
     awaits_rebuild: bool
+    is_beyond_repair: bool
 
 
 class EntryRepair:
@@ -164,7 +169,9 @@ class EntryRepair:
         for (gid, index), repair in self.pending.items():
             if repair.is_awaited and repair.attempts > len(repair.holders):
                 away = tuple(node for node in repair.holders if node not in repair.members_without_copy)
-                yield OverdueRepair(gid, index, repair.since_ms, away, repair.awaits_rebuild)
+                yield OverdueRepair(
+                    gid, index, repair.since_ms, away, repair.awaits_rebuild, repair.is_beyond_repair
+                )
 
     def tick(self, roster: Roster) -> None:
         """Request the missing entries. Raises DamagedRow if the replica must be rebuilt, or has no peer to help it."""
@@ -174,6 +181,8 @@ class EntryRepair:
             for index in list(log.damaged) if log.damaged else ():
                 if index < log.first_index:
                     del log.damaged[index]
+                    if (repair := self.pending.get((gid, index))) and repair.need is Need.APPLY:
+                        del self.pending[gid, index]  # a snapshot has taken its place
                 else:
                     self._note_missing(gid, index)
         if not self.pending:
@@ -233,10 +242,11 @@ class EntryRepair:
     def _advance(self, group: Group, index: int, repair: PendingRepair) -> None:
         """Take the step for this node, and that for its followers. Whatever they are, a copy would still help."""
         damage = group.raft.log.damaged.get(index)  # if Raft has met it
-        need = Need.READER if damage is None else _own_need(group, index)
+        need = repair.need = Need.READER if damage is None else _own_need(group, index)
+        copies = [self._copy_at(node, repair, need) for node in repair.holders]
         situation = Situation(
             extent=Extent.ENTRY,
-            peers=tuple([self._copy_at(node, repair, need) for node in repair.holders]),
+            peers=tuple([copy for copy in copies if copy is not None]) or (Copy.ABSENT,) * len(copies),
             need=need,
             is_running=True,
             has_vote=not group.raft.recovering,
@@ -245,15 +255,18 @@ class EntryRepair:
         )
         step = decide(situation)
         repair.awaits_rebuild = step is Step.WAIT
+        repair.is_beyond_repair = need is Need.APPLY and self._is_beyond_repair(repair)
+        is_paused = (
+            group.raft.ticks < group.raft.no_campaign_until
+        )  # a recovery may be about to send a snapshot
         if damage is not None:
             if need is not Need.APPLY:
                 if decide(replace(situation, need=Need.FOLLOWER)) is Step.COMPACT:
                     group.compactor.request()
-            elif step in (Step.REBUILD_REPLICA, Step.GIVE_UP):
+            elif step in (Step.REBUILD_REPLICA, Step.GIVE_UP) and not is_paused:
                 raise damage
-            elif index == group.applied + 1:
-                ahead = [node for node in repair.holders if node in repair.members_without_copy]
-                group.raft.successor = (index, next((node for node in ahead if self._peers[node].up), 0))
+            else:
+                group.raft.successor = self._successor(group)
         if step is Step.GIVE_UP and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
             self.on_risk_of_loss(group.id, index)
             del self.pending[group.id, index]
@@ -261,14 +274,39 @@ class EntryRepair:
         else:
             self._request(group, index, repair)
 
-    def _copy_at(self, node: int, repair: PendingRepair, need: Need) -> Copy:
-        """Messages are given up only on a member's own word, because it first keeps what it has of them."""
+    def _is_beyond_repair(self, repair: PendingRepair) -> bool:
+        replies = repair.members_without_copy
+        return all(
+            self._peers[node].up and not (node in replies and replies[node].is_applied)
+            for node in repair.holders
+        )
+
+    def _successor(self, group: Group) -> tuple[int, SnapshotMeta] | None:
+        """The voter with the newest checkpoint, of those that have none of the entries which this replica lacks."""
+        known = [
+            (node, reply.checkpoint)
+            for (gid, _), repair in self.pending.items()
+            if gid == group.id
+            for node, reply in repair.members_without_copy.items()
+            if reply.checkpoint is not None and node in repair.holders and self._peers[node].up
+        ]
+        return max(
+            known, key=lambda each: (is_voter(each[1].configuration, each[0]), each[1].index), default=None
+        )
+
+    def _copy_at(self, node: int, repair: PendingRepair, need: Need) -> Copy | None:
+        """None: the node has no state of the group yet, or no longer, so it is of no use for a rebuild.
+
+        Messages are given up only on a member's own word, because it first keeps what it has of them.
+        """
         if need is Need.APPLY and node in repair.members_asking:
             copy = Copy.DAMAGED
-        elif node in repair.members_without_copy:
-            copy = Copy.APPLIED
-        else:
+        elif (reply := repair.members_without_copy.get(node)) is None:
             return Copy.UNKNOWN
+        elif need is Need.APPLY and not reply.is_applied:
+            return None
+        else:
+            copy = Copy.APPLIED
         return copy if self._peers[node].can_vote else Copy.ABSENT
 
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
@@ -286,7 +324,7 @@ class EntryRepair:
     def _receive_request(self, node: int, request: RepairRequest) -> None:
         group = self._groups.get(request.group)
         if group is None:
-            self._messenger.send(node, RepairReply(request.group, request.index, ()))
+            self._messenger.send(node, RepairReply(request.group, request.index, (), is_applied=False))
             return
         repair = self.pending.get((request.group, request.index))
         if repair is not None and node not in repair.members_without_copy:
@@ -295,7 +333,9 @@ class EntryRepair:
         copy = self._intact_copy(request.group, request.index)
         if not copy and group.raft.recovering and (former := self.former_entry(request.group, request.index)):
             copy, is_applied = (former,), True
-        if not copy and is_applied and request.index > self._store.view(group.id).snapshot_meta().index:
+        is_whole = bool(copy) and copy[0].kind != EntryKind.HOLLOW
+        checkpoint = self._store.view(group.id).snapshot_meta() if is_applied and not is_whole else None
+        if not copy and checkpoint is not None and request.index > checkpoint.index:
             # The peer may give up its replica on this answer, so the state after the entry must outlast a restart.
             group.compactor.request_checkpoint()
             return
@@ -305,7 +345,9 @@ class EntryRepair:
         if copy or is_incoming or (is_applied and not group.raft.recovering):
             if not copy:
                 self.on_risk_of_loss(request.group, request.index)
-            self._messenger.send(node, RepairReply(request.group, request.index, copy, is_applied))
+            self._messenger.send(
+                node, RepairReply(request.group, request.index, copy, is_applied, checkpoint)
+            )
 
     def _receive_reply(self, node: int, reply: RepairReply) -> None:
         repair = self.pending.get((reply.group, reply.index))
@@ -321,15 +363,14 @@ class EntryRepair:
     def _accept_reply(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:
         repair.members_asking.pop(node, None)
         if not reply.entries:
-            repair.members_without_copy[node] = None
+            repair.members_without_copy[node] = reply
             return
         group, entry = self._groups[reply.group], reply.entries[0]
         log = group.raft.log
         if entry.kind == EntryKind.HOLLOW:
             if entry.index > group.applied or self._intact_copy(group.id, entry.index):
-                repair.members_without_copy[node] = (
-                    None  # it is Raft that waits, and it needs the whole entry
-                )
+                # It is Raft that waits, and it needs the whole entry.
+                repair.members_without_copy[node] = reply._replace(entries=())
                 return
             repair.members_without_copy.pop(node, None)
             if hollow.hollowed_at_index(entry) > group.applied:

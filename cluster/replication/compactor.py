@@ -16,6 +16,7 @@ from operator import itemgetter
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite, LogStore
+from cluster.packed_rows import PackedRows
 from cluster.raft.core import Raft
 from cluster.raft.progress import REPLICATE, ProgressState
 from cluster.replication import checkpoint
@@ -158,6 +159,10 @@ class Compactor:
         """A stored row of this replica is damaged, and it is not that of an entry."""
         self.is_damaged = True
         self._request_turn()
+
+    def take_all_rows(self) -> PackedRows:
+        """The whole state, for a snapshot that this replica installs itself."""
+        return PackedRows.of([(key, row) for key, row in checkpoint.all_rows(self._state) if row is not None])
 
     def request_rewrite(self) -> None:
         self.is_rewrite_due = True
@@ -340,7 +345,7 @@ class Compactor:
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:
         write = output.ensure_write(self._group)
         write.checkpoint = self.checkpoint = SnapshotMeta(
-            applied, term, ts, self._raft.configuration, self._machine.version
+            applied, term, ts, self._raft.applied_configuration, self._machine.version
         )
         write.checkpoint_rows = self._take_changed_rows()
         if self._gathered_rows:

@@ -218,6 +218,8 @@ def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[by
     proto.SetInParent()  # all of its values may be 0
     value: Any
     for name, value in zip(message._fields, message, strict=True):
+        if value is None:
+            continue
         if name == "payload":
             data.append(value)
         elif name == "by_vhost":
@@ -228,8 +230,8 @@ def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[by
             setattr(proto, name, value)
         elif name == "entries":
             _write_entries(proto.entries, value, data)
-        elif name == "meta":
-            _write_meta(proto.meta, SnapshotMeta._make(value))
+        elif name in ("meta", "checkpoint"):
+            _write_meta(getattr(proto, name), SnapshotMeta._make(value))
         elif name == "rows":
             proto.rows.extend([pb.Row(key=key, value=row) for key, row in value])
         else:
@@ -252,6 +254,8 @@ def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> Peer
             values.append(_read_entries(value, next_payload))
         elif name == "meta":
             values.append(_read_meta(value))
+        elif name == "checkpoint":
+            values.append(_read_meta(value) if m.HasField(name) else None)
         elif name == "by_vhost":
             values.append(Counter(dict(value)))
         elif name in _ROW_WIDTHS:

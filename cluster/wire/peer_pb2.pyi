@@ -466,16 +466,18 @@ class RepairRequest(_message.Message):
     def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ...) -> None: ...
 
 class RepairReply(_message.Message):
-    __slots__ = ("group", "index", "entries", "is_applied")
+    __slots__ = ("group", "index", "entries", "is_applied", "checkpoint")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     ENTRIES_FIELD_NUMBER: _ClassVar[int]
     IS_APPLIED_FIELD_NUMBER: _ClassVar[int]
+    CHECKPOINT_FIELD_NUMBER: _ClassVar[int]
     group: int
     index: int
     entries: _containers.RepeatedCompositeFieldContainer[Entry]
     is_applied: bool
-    def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., is_applied: _Optional[bool] = ...) -> None: ...
+    checkpoint: SnapshotMeta
+    def __init__(self, group: _Optional[int] = ..., index: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., is_applied: _Optional[bool] = ..., checkpoint: _Optional[_Union[SnapshotMeta, _Mapping]] = ...) -> None: ...
 
 class Rpc(_message.Message):
     __slots__ = ("group", "term", "append_entries", "append_reply", "heartbeat", "heartbeat_reply", "request_vote", "vote_reply", "timeout_now", "read_index", "read_index_reply", "install_snapshot")

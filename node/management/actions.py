@@ -10,7 +10,7 @@ from cluster.cluster_time import Clock
 from cluster.membership.manager import MembershipManager
 from cluster.recovery import coordinator, participant
 from cluster.roster import State
-from node.control.recovery import repairs
+from node.control.recovery import repairs, repeatable_commands
 from node.core import NodeCore
 from node.protocols.mqtt.session.service import MqttService
 from node.session.faults import REQUEST
@@ -42,7 +42,7 @@ class NodeActions:
         self._wake()
 
     def take_recovery_step(self, step: participant.RecoveryStep) -> participant.Reply:
-        reply = participant.run_step(self._core.host, step, repairs)
+        reply = participant.run_step(self._core.host, step, repairs, repeatable_commands)
         self._wake()
         return reply
 

@@ -74,6 +74,16 @@ def test_plan_that_was_shown_is_carried_out(
 
 
 @pytest.mark.usefixtures("peer")
+def test_damage_needs_no_lost_node(capsys: pytest.CaptureFixture[str]) -> None:
+    plan = PLAN | {"lost": [], "groups": [{"group": 2, "source": "n1", "loss": "damaged"}]}
+    Peer.responses += [(200, json.dumps(plan)), (204, ""), (200, json.dumps(DONE))]
+    assert main(["recover", "--yes"]) == 0
+    assert Peer.requests[1] == 'POST /api/cluster/recovery {"lost": [], "plan": "0badcafe"}'
+    output = capsys.readouterr().out
+    assert "wait for a damaged entry" in output and "fenc" not in output
+
+
+@pytest.mark.usefixtures("peer")
 def test_wait_for_the_groups_outlasts_a_node_that_does_not_answer(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(api_client, "POLL_S", 0)
     Peer.responses += [(200, json.dumps(PLAN)), (204, ""), (503, ""), (200, json.dumps(DONE))]

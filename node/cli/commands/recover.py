@@ -16,6 +16,7 @@ PROGRESS_INTERVAL_S = 10.0
 _LOSS_DESCRIPTIONS = {
     "none": "nothing",
     "newest": "what only the lost nodes had stored",
+    "damaged": "a damaged entry, and later acks and transactions",
     "unknown": "any amount: the copy is incomplete",
     "all": "everything: no survivor has a copy",
 }
@@ -28,18 +29,18 @@ def add_recover(commands: Commands) -> None:
     )
     parser.add_argument(
         "--lost",
-        required=True,
+        default=[],
         nargs="+",
         action="extend",
         metavar="NAMES",
-        help="all nodes that are lost, with commas or spaces between them",
+        help="all nodes that are lost, with commas or spaces between them; omit it if only damage has stopped a group",
     )
     parser.add_argument("--yes", "-y", action="store_true", help="do not ask before the plan is carried out")
 
 
 def _recover(api: ApiClient, options: argparse.Namespace) -> None:
     lost = " ".join(options.lost).replace(",", " ").split()
-    if not lost:
+    if options.lost and not lost:
         raise RequestError("--lost: name the nodes that are lost")
     plan = api.post("cluster", "recovery", "plan", body={"lost": lost})
     if plan["groups"]:
@@ -50,7 +51,8 @@ def _recover(api: ApiClient, options: argparse.Namespace) -> None:
         print_line(f"the cluster has gone on without {', '.join(plan['lost'])} already")
     try:
         if plan["groups"]:
-            print_line(f"fencing {', '.join(plan['lost'])}, and restarting {len(plan['groups'])} groups")
+            fencing = f"fencing {', '.join(plan['lost'])}, and " if lost else ""
+            print_line(f"{fencing}restarting {len(plan['groups'])} groups")
             api.post("cluster", "recovery", body={"lost": lost, "plan": plan["plan"]})
         outcome = _await_service(api)
     except KeyboardInterrupt:
@@ -62,11 +64,12 @@ def _recover(api: ApiClient, options: argparse.Namespace) -> None:
 def _show_plan(plan: dict[str, Any]) -> None:
     if plan["is_begun"]:
         print_line("An earlier run has begun this recovery. This is what is left to do.")
-    print_line(f"Lost, and fenced for good: {', '.join(plan['lost'])}")
+    if plan["lost"]:
+        print_line(f"Lost, and fenced for good: {', '.join(plan['lost'])}")
     print_line(f"The cluster goes on with: {', '.join(plan['survivors'])}")
     if plan["cancelled_drains"]:
         print_line(f"No longer drained: {', '.join(plan['cancelled_drains'])}")
-    print_line("These groups have no majority:")
+    print_line(f"These groups {'have no majority' if plan['lost'] else 'wait for a damaged entry'}:")
     rows: dict[tuple[str, str], list[int]] = {}
     for each in plan["groups"]:
         source = "-" if each["loss"] == "all" else each["source"]

@@ -51,7 +51,16 @@ def _diverged_queues(context: AlarmContext, divergence: Divergence) -> Text:
 
 
 def check_overdue_repairs(context: AlarmContext) -> Iterator[Finding]:
-    if overdue := list(context.view.cluster.overdue_repairs()):
+    repairs = list(context.view.cluster.overdue_repairs())
+    if lost := [one for one in repairs if one.is_beyond_repair]:
+        more = f" and {len(lost) - 1} more are" if len(lost) > 1 else " is"
+        yield Finding(
+            f"entry {lost[0].index} of group {lost[0].group}{more} corrupt on this node's disk, "
+            "and no other node has given a copy, so nothing after that is applied:",
+            "restore a backup, or go on without it: `warren recover` names the queues, and asks before it acts",
+            min(one.since_ms for one in lost),
+        )
+    elif overdue := repairs:
         messages = _affected_queues(context, dict.fromkeys([(one.group, one.index) for one in overdue]))
         problem = "messages are corrupt on this node's disk, and consumers are blocked: " + messages + ";"
         remedy = _intact_copy_remedy(context, sorted({node for one in overdue for node in one.away}))

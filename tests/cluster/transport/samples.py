@@ -94,6 +94,7 @@ PEER_MESSAGES: list[PeerMessage] = [
     SnapshotPart(4, 5, 6, 7, ENTRIES, ((b"k", b"v"), (b"", b"")), last=True, transfer=8),
     RepairReply(4, 5, ENTRIES[:1]),
     RepairReply(4, 6, (), is_applied=False),
+    RepairReply(4, 6, (), checkpoint=META),
     HealthReport(1 << 41, (2, 3), Health.LEASED | Health.LOW_ON_DISK, ((3, Health.LOW_ON_MEMORY),)),
     HealthReport(1 << 41, (2,), Health.SLOW_DISK | Health.DEGRADED | Health.STALLED, (), 9_000, 700),
     HealthReport(1 << 41, (2,), Health.LEASED, (), index=1 << 40, is_promise=True, is_stopping=True),

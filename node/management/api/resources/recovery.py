@@ -5,7 +5,6 @@ from typing import Any
 
 from node.broker.metadata.audit.commands import Detail
 from node.management import recovery
-from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
@@ -24,12 +23,12 @@ class RecoveryBody(LostBody):
 class RecoveryPlan(
     Resource, path="cluster/recovery/plan", write_tag=Tag.ADMINISTRATOR, is_long=True, serves_retired=True
 ):
-    """The plan for going on without nodes that are lost for good."""
+    """The plan for going on without nodes that are lost for good, or entries that no node can read."""
 
     @takes(LostBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
-        lost, queries = _lost_node_names(request.body(LostBody)), request.node.queries
+        lost, queries = request.body(LostBody).lost, request.node.queries
         plan = await recovery.run(request.node.actions.plan_recovery(lost), queries)
         reported = await queries.ask_all(recovery.QueuesInGroups(list(plan.losses)))
         return recovery.describe_plan(request.view, plan, reported.rows)
@@ -54,17 +53,13 @@ class Recovery(
     async def post(self, request: ApiRequest) -> None:
         """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
         body, node = request.body(RecoveryBody), request.node
-        plan = await recovery.run(node.actions.recover(_lost_node_names(body), body.plan), node.queries)
-        text = f"recover the cluster without the nodes {body.lost}"
+        plan = await recovery.run(node.actions.recover(body.lost, body.plan), node.queries)
+        text = "recover the cluster without " + (
+            f"the nodes {body.lost}" if body.lost else "its damaged entries"
+        )
         request.node.changes.audit_eventually(request.caller, Detail("cluster", "recovered", text=text))
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",
                 *(request.caller.name, group, list(plan.lost), index, node.view.names[source], loss),
             )
-
-
-def _lost_node_names(body: LostBody) -> list[str]:
-    if not body.lost:
-        raise errors.bad_request("lost must name at least one node")
-    return body.lost

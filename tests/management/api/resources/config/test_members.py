@@ -81,5 +81,10 @@ def test_last_backup_shows_with_its_age_and_as_a_metric(api: ApiDriver) -> None:
     assert metrics['warren_members{state="active"}'] == "1.0"
 
 
+def test_recovery_without_lost_nodes_or_damage_is_a_bad_request() -> None:
+    answer = ApiDriver()("POST", "cluster/recovery/plan", {"lost": []})
+    assert answer.status == 400 and "no group waits" in answer.json["reason"]
+
+
 def test_recovery_without_an_unknown_node_is_a_bad_request() -> None:
     assert ApiDriver()("POST", "cluster/recovery/plan", {"lost": ["nobody"]}).status == 400
