@@ -123,7 +123,7 @@ def run(config: Config, reload: Callable[[], Config], orders: Orders | None = No
         if node.must_restart:
             restart()
     except DamagedStore as damage:
-        resync(config, damage, is_alone=node.is_alone)
+        resync(config, damage, node.roster)
     except (StoreError, TransportError) as error:
         raise StartupError(str(error)) from error
     except UnsupportedVersion as error:
@@ -175,8 +175,8 @@ class Node:
         self._later_boot = 0  # see `Turn.later_boot`
 
     @property
-    def is_alone(self) -> bool:
-        return self._bootstrap.local.roster.is_one_node
+    def roster(self) -> Roster:
+        return self._bootstrap.local.roster
 
     async def main(self) -> None:
         try:
@@ -606,7 +606,7 @@ class Node:
         self._core.host.membership.register(self._bootstrap.profile)
         self._spawn(self._roster_follower.run(self._seeds))
         if not config.cluster_secret:
-            if not self.is_alone:
+            if not self.roster.is_one_node:
                 raise StartupError(
                     "this node has peers, but no cluster_secret: give it the one that they have"
                 )
@@ -615,7 +615,7 @@ class Node:
         try:
             await self._network.start()
         except TransportError as error:
-            if not self.is_alone or self._siblings.is_supervised:
+            if not self.roster.is_one_node or self._siblings.is_supervised:
                 raise
             logger.warning("no node can join this one: %s", error)
 

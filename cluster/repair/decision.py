@@ -55,7 +55,7 @@ class Step(Enum):
 
 @dataclass(slots=True, frozen=True, kw_only=True)
 class Situation:
-    """The defaults are those of a start, at which all `peers` are `Copy.UNKNOWN`.
+    """The defaults are those of a start (start.py).
 
     Args:
         peers: one for each other replica of the group.
@@ -64,6 +64,7 @@ class Situation:
         is_in_memory: this process has the damaged part, and the disk can take it again.
         has_vote: the replica is not recovering, so a majority may count on it.
         is_first: no peer may begin a rebuild of its own before this node has recovered.
+        can_rebuild_later: the node has room for another quarantine, which it needs if no peer has an entry to apply.
     """
 
     extent: Extent
@@ -73,6 +74,7 @@ class Situation:
     is_in_memory: bool = False
     has_vote: bool = True
     is_first: bool = True
+    can_rebuild_later: bool = True
 
 
 def decide(situation: Situation) -> Step:
@@ -96,7 +98,7 @@ def _step_for_entry(situation: Situation) -> Step | None:
     # If one peer has trimmed the entry, the others probably have too.
     if need is Need.NOBODY or (need is Need.FOLLOWER and not 0 < sources == len(peers)):
         return Step.COMPACT
-    if sources:
+    if sources and (situation.can_rebuild_later or need is not Need.APPLY):
         return Step.FETCH
     return Step.GIVE_UP if need is Need.READER or not peers else None
 

@@ -44,7 +44,14 @@ class StoreRepair:
                     self.on_rewrite(gid)
 
     def request_rebuild(self, reason: str, scrubbed: Mapping[int, Copy]) -> bool:
-        """Ask for the resync lock if all groups can do without this store, and return whether they can.
+        """Ask for the resync lock if this node `may_rebuild`, and return whether it may."""
+        if not self.may_rebuild(scrubbed):
+            return False
+        self._lock.reason = self._lock.reason or reason
+        return True
+
+    def may_rebuild(self, scrubbed: Mapping[int, Copy]) -> bool:
+        """Whether all groups can do without this store.
 
         `scrubbed` has the outcome of each peer's scrub, if that has begun after this node has found its damage.
         """
@@ -57,7 +64,6 @@ class StoreRepair:
             )
             if decide(situation) is not Step.REBUILD_STORE:
                 return False
-        self._lock.reason = self._lock.reason or reason
         return True
 
     def _copies(self, group: Group, scrubbed: Mapping[int, Copy]) -> tuple[Copy, ...]:

@@ -21,7 +21,9 @@ from cluster.membership.bootstrap import may_delete_quarantined
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configuration_of
 from cluster.multiraft.replica_set import ReplicaSet
+from cluster.repair.decision import Step
 from cluster.repair.entry_repair import EntryRepair
+from cluster.repair.start import step_for_store
 from cluster.roster import Roster
 from cluster.types import Entry
 from node.config.settings import Config
@@ -271,13 +273,13 @@ def rebuild_store(
             )
 
 
-def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
+def resync(config: Config, damage: DamagedStore, roster: Roster) -> NoReturn:
     """Quarantine the store, and re-execute this program.
 
     Raises:
         StartupError: there is no other node that could help, the last time was a moment ago, or the disk refuses.
     """
-    if is_alone:
+    if step_for_store(roster) is Step.GIVE_UP:
         retry = "start again when the disk works, or " if isinstance(damage, ReadError) else ""
         raise StartupError(
             f"{damage}; no other node has a copy: {retry}restore the data directory from a backup"

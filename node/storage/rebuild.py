@@ -15,6 +15,7 @@ So the copy knows all that the node has ever promised.
 import json
 import os
 import shutil
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from itertools import islice
@@ -23,6 +24,8 @@ from typing import NamedTuple
 
 import lmdb
 
+from cluster.repair.decision import Step
+from cluster.repair.start import StoredReplica, step_for_replica
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage import fsync
 from node.storage.data_directory import write_file
@@ -214,25 +217,32 @@ def _restore_headers(environment: Environment) -> None:
 
 
 def _verify(environment: Environment, known: list[int], progress: Progress, *, is_last: bool) -> Rebuilt:
-    """A start applies the entries above a checkpoint again. If one is damaged, and the peers have trimmed it, that
-    costs another quarantine for each such group. So the last possible rebuild empties these replicas at once.
-    """
-    emptied, entries = set(known), set()
+    """`is_last`: the node has no room for another quarantine."""
+    unloadable, entries = set(known), defaultdict[int, set[int]](set)
     for damage in _scrub(environment, progress):
         if damage.harm is DamageKind.ENTRY:
-            entries.add(damage.entry)
+            entries[damage.entry[0]].add(damage.entry[1])
         elif damage.harm is DamageKind.ROW and damage.part in ("rows", "groups"):
-            emptied.add(schema.group_of(damage.key))
+            unloadable.add(schema.group_of(damage.key))
         else:
             raise damaged(environment.path, damage.text)
-    groups, repairable = environment.groups(), {}
+    groups, rebuilt = environment.groups(), Rebuilt([], [])
     integrity.check_row_groups(environment.path, environment.lmdb, environment.tables, groups)
-    for group in set(groups) - emptied:
-        with suppress(CorruptRow):
-            log = GroupLog(environment, group, EntryCache(0), EntryCache(0))
-            repairable[group] = log.snapshot_meta().index if is_last else log.committed
-    kept = set(repairable) - {group for group, index in entries if index > repairable.get(group, 0)}
-    return Rebuilt(sorted(set(groups) - kept), sorted([each for each in entries if each[0] in kept]))
+    for group in sorted(groups):
+        replica = None if group in unloadable else _load_replica(environment, group, entries[group])
+        if step_for_replica(replica, can_rebuild_later=not is_last) is Step.REBUILD_REPLICA:
+            rebuilt.emptied.append(group)
+        else:
+            rebuilt.damaged_entries.extend([(group, index) for index in sorted(entries[group])])
+    return rebuilt
+
+
+def _load_replica(environment: Environment, group: int, damaged_entries: set[int]) -> StoredReplica | None:
+    try:
+        log = GroupLog(environment, group, EntryCache(0), EntryCache(0))
+    except CorruptRow:
+        return None
+    return StoredReplica(log.snapshot_meta().index, log.committed, damaged_entries)
 
 
 def _scrub(environment: Environment, progress: Progress) -> Iterator[Damage]:

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from cluster.repair.decision import Copy, Extent, Situation, Step, decide
+from cluster.repair.decision import Extent, Step
+from cluster.repair.start import step_for_store
 from cluster.roster import Roster
 from node.runtime.damage import sole_copy
 from node.storage import bit_flips, fsync
@@ -114,17 +115,22 @@ class StoreOpener:
             OSError
         ):  # the store may open although its check is interrupted, or ends with a refusal
             fsync.write(store / CHECK_FILE, b"")
-        opened = self._check_sole_copy(roster, poll) if _is_sole_copy(roster) else self._check_replica(poll)
+        opened = (
+            self._check_sole_copy(roster, poll)
+            if _is_sole_copy(roster)
+            else self._check_replica(roster, poll)
+        )
         fsync.remove(store / CHECK_FILE)
         self._has_passed = True
         return opened
 
-    def _check_replica(self, poll: bit_flips.Poll) -> LmdbStore:
+    def _check_replica(self, roster: Roster, poll: bit_flips.Poll) -> LmdbStore:
         """Damaged entries are repaired while the node serves, unless they keep the store from opening."""
         bit_flips.correct_structure(self._store, poll)
         tables = bit_flips.damaged_tables(self._store, poll)
+        extent = Extent.ENTRY if all(map(has_entries, tables)) else Extent.REPLICA
         try:
-            if all(map(has_entries, tables)):
+            if step_for_store(roster, extent) is Step.FETCH:
                 return self._open()
         except UnexplainedError as error:
             if not tables:
@@ -173,5 +179,4 @@ def _needs_check(error: StoreError, roster: Roster) -> bool:
 
 
 def _is_sole_copy(roster: Roster) -> bool:
-    peers = (Copy.UNKNOWN,) * (len(roster.node_names) - 1)
-    return decide(Situation(extent=Extent.STORE, peers=peers)) is Step.GIVE_UP
+    return step_for_store(roster) is Step.GIVE_UP

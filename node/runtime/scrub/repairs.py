@@ -133,7 +133,7 @@ class NodeRepairs:
         return "this node rebuilds its store as soon as all others agree: keep them running"
 
     def _own_resync_blocker(self) -> str | None:
-        if not self._host.health.availability.failures_tolerated():
+        if not self._host.store_repair.may_rebuild(dict.fromkeys(self._host.peers, Copy.INTACT)):
             self._peer_scrubs_since_s = None
             return (
                 "the cluster cannot do without it during a rebuild: start any nodes that are down, "

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.repair.decision import Copy, Extent, Need, Situation, Step, decide
+from cluster.repair.start import StoredReplica, step_for_replica
 from cluster.repair.terms import EntryInDoubt, infer_terms
 
 UNKNOWN, INTACT, APPLIED, DAMAGED, ABSENT = Copy
@@ -37,6 +38,22 @@ RUNS = {"is_running": True}
 )
 def test_least_step(extent: Extent, peers: tuple[Copy, ...], more: dict[str, Any], step: Step) -> None:
     assert decide(Situation(extent=extent, peers=peers, **more)) is step
+
+
+@pytest.mark.parametrize(
+    ("damaged", "step", "last_step"),
+    [
+        (None, Step.REBUILD_REPLICA, Step.REBUILD_REPLICA),
+        ((), Step.WAIT, Step.WAIT),
+        ((2, 5), Step.FETCH, Step.FETCH),
+        ((2, 6, 8), Step.FETCH, Step.REBUILD_REPLICA),
+        ((2, 9), Step.REBUILD_REPLICA, Step.REBUILD_REPLICA),
+    ],
+)
+def test_step_of_a_start(damaged: tuple[int, ...] | None, step: Step, last_step: Step) -> None:
+    replica = None if damaged is None else StoredReplica(checkpoint=5, committed=8, damaged_entries=damaged)
+    assert step_for_replica(replica, can_rebuild_later=True) is step
+    assert step_for_replica(replica, can_rebuild_later=False) is last_step
 
 
 def test_group_keeps_a_majority_and_its_state_if_all_running_nodes_decide_at_once() -> None:

@@ -9,8 +9,8 @@ import sys
 from functools import partial
 
 from cluster.membership.placement import first_configuration_of
-from cluster.repair import decision, terms
-from cluster.repair.decision import Copy, Extent, Situation, Step
+from cluster.repair import start, terms
+from cluster.repair.decision import Copy, Step
 from cluster.replication.turn import Turn
 from tests.node.parts import groups_of, health_of, host_of
 from tests.sim.checks.history import Violation
@@ -91,10 +91,10 @@ class Damage(Part):
                 if self._chance.random() < 0.3:
                     sim.disk.damage(group, index)
         for sim in sims:
-            self._restart(sim)
+            self._restart(sim, can_rebuild_later=self._chance.random() < 0.8)
 
     def _in_same_entries(self, whole: SimNode, *sims: SimNode) -> None:
-        """Two nodes must apply an entry again, of which the third has only the effect."""
+        """Two nodes must apply some entries again, of which the third has only the effect."""
         for sim in sims:
             self.run.world.crash(sim.id)
         for group, replica in groups_of(self.run.cluster.cores[whole.id]).items():
@@ -105,9 +105,8 @@ class Damage(Part):
                 for index in range(first, min(replica.applied, *map(_committed, images)))
                 if index not in live and images[0].term(index - 1) == images[0].term(index + 1)
             ]
-            if fitting:
+            for index in self._chance.sample(fitting, min(len(fitting), self._chance.choice((1, 1, 3)))):
                 self.run.changes["entries damaged on all nodes"] += 1
-                index = self._chance.choice(fitting)
                 for sim in (whole, *sims):
                     if index in sim.disk.images[group].log:
                         sim.disk.damage(group, index)
@@ -172,19 +171,32 @@ class Damage(Part):
         self._empty(sim, damage.group)
         self._restart(sim)
 
-    def _restart(self, sim: SimNode) -> None:
+    def _restart(self, sim: SimNode, *, can_rebuild_later: bool = True) -> None:
         for group, image in list(sim.disk.durable.items()):
-            if image.is_checkpoint_damaged or image.damaged:
-                situation = Situation(extent=self._extent_in(image), peers=(Copy.UNKNOWN, Copy.UNKNOWN))
-                if decision.decide(situation) is Step.REBUILD_REPLICA:
-                    self.run.changes["replicas rebuilt at a start"] += 1
-                    self._empty(sim, group)
+            if (
+                start.step_for_replica(self._load(image), can_rebuild_later=can_rebuild_later)
+                is Step.REBUILD_REPLICA
+            ):
+                self.run.changes["replicas rebuilt at a start"] += 1
+                self._empty(sim, group)
         for group in self.run.model.groups:
             if len(lacking := [each.id for each in self._sims if each.disk.lacks(group)]) > 1:
                 raise Violation("repair destroys a majority", f"g{group} is gone on {lacking}")
         self.run.world.after(self._chance.choice((10, 200, 1_200)), partial(self.run.faults.start, sim.id))
 
-    def _extent_in(self, image: GroupImage) -> Extent:
+    def _load(self, image: GroupImage) -> start.StoredReplica | None:
+        """The store infers the terms if it meets damage at a change of the term or at the end. A flip can fake one."""
+        ends = {image.last, *[index - before for index, _ in _term_starts(image) for before in (0, 1)]}
+        if (
+            image.damaged
+            and (ends & {*image.damaged} or self._chance.random() < 0.5)
+            and not self._has_terms(image)
+        ):
+            return None
+        replica = start.StoredReplica(image.snapshot.index, _committed(image), list(image.damaged))
+        return None if image.is_checkpoint_damaged else replica
+
+    def _has_terms(self, image: GroupImage) -> bool:
         indexes = range(image.compacted + 1, image.last + 1)
         try:
             starts = terms.infer_terms(
@@ -194,11 +206,11 @@ class Damage(Part):
                 current_term=image.hard_state.term,
             )
         except terms.EntryInDoubt:
-            return Extent.REPLICA
+            return False
         self.run.changes["inferred terms"] += sum(index in image.damaged for index in indexes)
         if starts[1:] != _term_starts(image):
             raise Violation("wrong term", f"{starts} is inferred")
-        return Extent.REPLICA if image.is_checkpoint_damaged else Extent.ENTRY
+        return True
 
     def _empty(self, sim: SimNode, group: int) -> None:
         self.run.world.note(f"n{sim.id}", "loses its replica of", group)

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from cluster.repair import entry_repair, store_repair, terms
-from cluster.repair.decision import Copy, Situation, decide
+from cluster.repair import entry_repair, start, store_repair, terms
+from cluster.repair.decision import Copy, Extent, Situation, decide
 from cluster.replication import checkpoint
 from tests.cluster.raft.mutants import Mutant
 from tests.sim.disk import Damaged
@@ -52,6 +52,10 @@ def replicas_wait_for_each_others_entry(patch: Patch) -> None:
     _mislead(patch, entry_repair, _awaiting_damaged_peers)
 
 
+def start_gives_up_a_replica_for_any_entry(patch: Patch) -> None:
+    _mislead(patch, start, lambda situation: replace(situation, extent=Extent.REPLICA))
+
+
 def damaged_entry_gets_the_term_before_it(patch: Patch) -> None:
     original = terms.infer_terms
 
@@ -67,6 +71,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (rewrite_has_only_the_changed_rows, 12),
     (damaged_stores_wait_for_each_other, 3),
     (replicas_wait_for_each_others_entry, 10),
+    (start_gives_up_a_replica_for_any_entry, 2),
     (damaged_entry_gets_the_term_before_it, 1),
 ]
 """The mutants, each with a seed that once detected it."""
