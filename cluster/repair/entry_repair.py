@@ -30,6 +30,8 @@ RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
 UNWANTED_AFTER_MS = 2_000
 """Whoever waits for an entry tries to read it more often than this. If nobody did, nobody waits for it any more."""
+COMPACT_AFTER_MS = 5_000
+"""Then a snapshot replaces a dead entry that no peer has given. A leader that holds up its group steps down sooner."""
 GIVE_UP_MS = 10_000
 """An entry is given up if it has been missing for this long, and all other members have said that they lack it too."""
 REQUESTS_PER_TICK_MAX = 16
@@ -65,6 +67,11 @@ class PendingRepair:
     awaits_rebuild: bool = False
     is_beyond_repair: bool = False
     is_awaited: bool = True
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether it was requested more often than there are members to ask."""
+        return self.attempts > len(self.holders)
 
 
 @dataclass(slots=True, frozen=True)
@@ -165,10 +172,10 @@ class EntryRepair:
         return True
 
     def overdue(self) -> Iterator[OverdueRepair]:
-        """Entries that were requested more often than there are members to ask, and have not come."""
         for (gid, index), repair in self.pending.items():
-            if repair.is_awaited and repair.attempts > len(repair.holders):
-                away = tuple(node for node in repair.holders if node not in repair.members_without_copy)
+            if repair.is_awaited and repair.is_overdue:
+                silent = tuple(node for node in repair.holders if node not in repair.members_without_copy)
+                away = tuple(node for node in silent if node not in repair.members_asking) or silent
                 yield OverdueRepair(
                     gid, index, repair.since_ms, away, repair.awaits_rebuild, repair.is_beyond_repair
                 )
@@ -261,7 +268,10 @@ class EntryRepair:
         )  # a recovery may be about to send a snapshot
         if damage is not None:
             if need is not Need.APPLY:
-                if decide(replace(situation, need=Need.FOLLOWER)) is Step.COMPACT:
+                # Members that lag, recover or are stuck at this entry never answer.
+                is_late = self._clock.now_ms - repair.since_ms >= COMPACT_AFTER_MS
+                peers = () if need is Need.NOBODY and is_late else situation.peers
+                if decide(replace(situation, need=Need.FOLLOWER, peers=peers)) is Step.COMPACT:
                     group.compactor.request()
             elif step in (Step.REBUILD_REPLICA, Step.GIVE_UP) and not is_paused:
                 raise damage
@@ -312,6 +322,8 @@ class EntryRepair:
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = repair.holders
         candidates = [node for node in others if node not in repair.members_without_copy]
+        if repair.need is Need.APPLY and repair.is_overdue:
+            candidates = []  # all must learn that this replica lacks it, and their checkpoints may be newer
         # A member that had no undamaged copy may have one by now.
         reached = [node for node in candidates or others if self._peers[node].up]
         repair.requested_ms = self._clock.now_ms

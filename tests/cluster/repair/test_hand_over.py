@@ -48,14 +48,17 @@ class Stuck(Cluster):
     def damage_and_check_repair(self, *indexes: int) -> None:
         self.write(2)
         reports, stuck = list(self.machines[self.leader][GROUP].reports), (self.leader, self.third)
-        for node in stuck:
+        for node in (*stuck, self.spare):
             self.world.crash(node)
-        for node in (*stuck, self.ahead):
+        for node in self.world.nodes:
             for index in indexes:
                 self.world.nodes[node].disk.damage(GROUP, index)
-        self.settle(20)
+        self.settle(0)
+        deadline_ms = self.world.now_ms + 30_000
         for node in (*stuck, self.ahead):
-            assert self.machines[node][GROUP].reports == reports
+            while self.machines[node][GROUP].reports != reports:
+                assert self.world.now_ms < deadline_ms, f"n{node} does not get past the damage"
+                self.run(200)
             assert self.hosts[node].groups[GROUP].raft.own_configuration is None
 
 

@@ -6,11 +6,15 @@ from cluster.membership.roster_changes import ChangeRefused
 from cluster.repair.entry_repair import GIVE_UP_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import RECOVERED_VHOST
+from node.protocols.amqp091.wire.methods import QueueDelete
+from tests.management.simulated_status import status_of
 from tests.node.parts import host_of
 from tests.sim.cluster import SimCluster
-from tests.sim.faults.scripted import restart_all, set_delay
+from tests.sim.faults.rebuilds import rebuild
+from tests.sim.faults.scripted import restart, restart_all, set_delay
 from tests.sim.recovery import depths, plan_at, recover, shown_at
 from tests.sim.steps import client_of, consume, declare, publish, record_of, started, step, until, wait
+from tests.sim.world import SimNode
 
 
 def publish_bodies(cluster: SimCluster, *bodies: bytes) -> None:
@@ -68,6 +72,31 @@ def test_shard_goes_on_without_only_the_messages_of_that_entry(*, has_lagging_no
     restart_all(cluster)
     publish_bodies(cluster, b"fifth")
     assert consume(cluster, 3, "q") == [b"first", b"third", b"fourth", b"fifth"]
+
+
+def test_live_entry_that_only_one_node_has_applied_goes_with_its_queue() -> None:
+    cluster = with_queue()
+    publish_bodies(cluster, b"first", b"second", b"third")
+    shard, nodes = record_of(cluster).group, cluster.world.nodes
+    index = min(index for index, entry in nodes[1].disk.durable[shard].log.items() if b"first" in entry.data)
+
+    def rebuild_replica(sim: SimNode) -> None:
+        rebuild(cluster, sim.id, [shard])
+        cluster.world.after(10, lambda: cluster.world.start(sim.id))
+
+    cluster.world.on_damage = rebuild_replica
+    for sim in nodes.values():
+        sim.disk.damage(shard, index)
+    for node in (2, 3):
+        restart(cluster, node)
+    wait(cluster, 10_000)
+    (alarm,) = [each for each in status_of(cluster, 1, {}).alarms() if each.name == "damaged_messages"]
+    assert "1 of queue 'q'" in alarm.text and alarm.text.endswith("by deleting their queues")
+    client = client_of(cluster, 1)
+    client.amqp.send(1, QueueDelete(queue="q"))
+    step(cluster, client, 15_000)
+    replicas = cluster.replicas(shard).values()
+    assert [each.applied > index and not each.raft.recovering for each in replicas] == [True] * 3
 
 
 def test_definitions_go_back_to_that_entry(monkeypatch: pytest.MonkeyPatch) -> None:
