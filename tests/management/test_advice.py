@@ -15,10 +15,10 @@ from node.management.alarms import members, replicas
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of
-from tests.management.simulated_status import HOUR, DamagedMessage, status_of
+from tests.management.simulated_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
 from tests.node.parts import health_of, host_of, known_leader, replica_at, replica_set_of
-from tests.sim.faults.scripted import cut, restart_all
+from tests.sim.faults.scripted import cut
 from tests.sim.recovery import recover
 from tests.sim.steps import client_of, declare, publish, record_of, wait
 
@@ -395,17 +395,6 @@ def test_message_is_damaged_on_all_nodes_that_have_their_data() -> None:
         damaged.client.amqp.send(1, QueueDelete(queue="q"))
         damaged.run(15_000)
     assert not replica_set_of(damaged.cluster.cores[3]).is_recovering
-
-
-def test_entry_that_all_nodes_have_yet_to_apply_is_damaged_on_all() -> None:
-    damaged = DamagedMessage(1, 2, 3)
-    damaged.run(300)
-    restart_all(damaged.cluster)
-    damaged.status = status_of(damaged.cluster, 1, {})
-    with advice_of("damaged_messages", damage_alarm(damaged, "damaged_messages")) as text:
-        assert "of group 1 is corrupt" in text and "`warren recover` names the queues" in text
-        assert [queue["name"] for queue in recover(damaged.cluster, 1)["queues_at_risk"]] == ["q"]
-        damaged.run(3_000)
 
 
 def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:

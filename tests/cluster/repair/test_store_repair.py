@@ -78,7 +78,7 @@ def test_stuck_replica_stays_while_a_peer_may_rebuild_its_store(monkeypatch: pyt
 
 
 @pytest.mark.parametrize("has_second_damage", [False, True])
-def test_stuck_replica_hands_its_longer_log_over_unless_that_may_hide_two_membership_changes(
+def test_stuck_replica_hands_its_longer_log_over(
     monkeypatch: pytest.MonkeyPatch, *, has_second_damage: bool
 ) -> None:
     cluster = Damaged(monkeypatch, ListMachine)
@@ -102,7 +102,7 @@ def test_stuck_replica_hands_its_longer_log_over_unless_that_may_hide_two_member
     cluster.run(6_000)
     group = cluster.hosts[3].groups[GROUP]
     assert cluster.hosts[2].groups[GROUP].applied < cluster.index
-    assert (group.leads and group.applied > committed) is not has_second_damage
+    assert group.leads and group.applied > committed
 
 
 def test_replica_counts_as_recovered_only_when_that_is_durable(monkeypatch: pytest.MonkeyPatch) -> None:

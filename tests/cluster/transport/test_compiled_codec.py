@@ -21,6 +21,7 @@ from cluster.replication.envelope import (
     PublishLimit,
     RelayFrame,
     RelayStatus,
+    RepairReply,
     SnapshotPart,
     UnreadReport,
 )
@@ -51,7 +52,15 @@ CONFIGURATIONS = st.builds(Configuration, NODES, NODES, NODES, NODES, FLAG)
 STATUSES = st.builds(
     RelayStatus, U32, st.builds(SnapshotMeta, U64, U64, U64, CONFIGURATIONS, U32), U64, U64, U64
 )
-WITHOUT_SHAPE = (SnapshotPart, ChecksumReport, UnreadReport, PublishLimit, ColocatedBytes, DiskReport)
+WITHOUT_SHAPE = (
+    SnapshotPart,
+    ChecksumReport,
+    UnreadReport,
+    PublishLimit,
+    ColocatedBytes,
+    DiskReport,
+    RepairReply,
+)
 ENVELOPES = st.builds(
     Envelope,
     st.just(1),

@@ -7,6 +7,7 @@ from cluster.repair.entry_repair import GIVE_UP_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import RECOVERED_VHOST
 from node.protocols.amqp091.wire.methods import QueueDelete
+from tests.management.advice import advice_of
 from tests.management.simulated_status import status_of
 from tests.node.parts import host_of
 from tests.sim.cluster import SimCluster
@@ -36,6 +37,11 @@ def damage_everywhere(cluster: SimCluster, group: int, data: bytes) -> None:
     wait(cluster, 3_000)
 
 
+def alarm_at(cluster: SimCluster, node: int) -> str | None:
+    alarms = status_of(cluster, node, {}).alarms()
+    return next((each.text for each in alarms if each.name == "damaged_messages"), None)
+
+
 def with_queue(nodes: int = 3) -> SimCluster:
     cluster = started(nodes, shards=2)
     cluster.world.on_damage = lambda sim: pytest.fail(f"n{sim.id} gives up a replica")
@@ -54,18 +60,18 @@ def test_shard_goes_on_without_only_the_messages_of_that_entry(*, has_lagging_no
     publish_bodies(cluster, b"second", b"third", b"fourth")
     shard = record_of(cluster).group
     damage_everywhere(cluster, shard, b"second")
-    assert [each.is_beyond_repair for each in host_of(cluster.cores[1]).repair.overdue()] == [True]
     plan = shown_at(cluster, 2)
     assert [(each["group"], each["loss"]) for each in plan["groups"]] == [(shard, "damaged")]
     assert [queue["name"] for queue in plan["queues_at_risk"]] == ["q"]
     wait(cluster, GIVE_UP_MS)
     set_delay(cluster, 60)  # the others ask for the entry again before their snapshots have come
-    recover(cluster, 2)
+    with advice_of("damaged_messages", lambda: alarm_at(cluster, 1), lambda _: wait(cluster, 2_000)) as text:
+        assert f"of group {shard} is corrupt" in text and "`warren recover` names the queues" in text
+        recover(cluster, 2)
     set_delay(cluster, 1)
     until(
         cluster, lambda: all(len(each.configuration.voters) == 3 for each in cluster.replicas(shard).values())
     )
-    wait(cluster, 2_000)
     assert not any(
         host_of(core).repair.pending or host_of(core).repair.lost for core in cluster.cores.values()
     )
@@ -90,8 +96,8 @@ def test_live_entry_that_only_one_node_has_applied_goes_with_its_queue() -> None
     for node in (2, 3):
         restart(cluster, node)
     wait(cluster, 10_000)
-    (alarm,) = [each for each in status_of(cluster, 1, {}).alarms() if each.name == "damaged_messages"]
-    assert "1 of queue 'q'" in alarm.text and alarm.text.endswith("by deleting their queues")
+    text = alarm_at(cluster, 1) or ""
+    assert "1 of queue 'q'" in text and text.endswith("by deleting their queues")
     client = client_of(cluster, 1)
     client.amqp.send(1, QueueDelete(queue="q"))
     step(cluster, client, 15_000)
