@@ -68,6 +68,13 @@ class Settle(NamedTuple):
     due_ms: int = 0  # of REQUEUE and RELEASE: the earliest time of the next delivery, in ms since 1970
 
 
+class GapsLeft(NamedTuple):
+    """The client has settled deliveries between unsettled ones, and so made `run_count` more runs of these."""
+
+    channel: ChannelHandle
+    run_count: int
+
+
 @dataclass(slots=True)
 class Request:
     """Anything else that the client asks for. Only its protocol knows what `method` is."""
@@ -91,4 +98,4 @@ class ChannelClosed:
     channel: ChannelHandle
 
 
-ChannelEvent = Publish | Settle | Request | ChannelClosing | ChannelClosed
+ChannelEvent = Publish | Settle | GapsLeft | Request | ChannelClosing | ChannelClosed

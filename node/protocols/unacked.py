@@ -19,19 +19,26 @@ Deliveries: TypeAlias = list[tuple[int, int, int]]
 _FIRST_TAG_KEY: Final = itemgetter(0)
 _LAST_TAG_KEY: Final = itemgetter(1)
 _SETTLED_RUNS_MAX: Final = 64
+GAPS_STEP: Final = 64
+"""Gaps are reported in steps of so many, so that workers which merely finish out of order report none."""
 
 
 class UnackedWindow:
-    """The unacknowledged deliveries of one channel, in the order of their tags. `count` says how many there are."""
+    """The unacknowledged deliveries of one channel, in the order of their tags.
 
-    __slots__ = ("_head", "_runs", "_uncommitted", "count", "next_tag")
+    Attributes:
+        count: how many there are.
+        new_gaps: by how many runs the acks in their middle have made it grow; see `take_new_gaps`.
+    """
+
+    __slots__ = ("_head", "_reported_runs", "_runs", "_uncommitted", "count", "new_gaps", "next_tag")
 
     def __init__(self, first_tag: int = 1) -> None:
         self._runs: list[Run] = []
         self._head = 0  # the runs before this index are settled; they are deleted together, now and then
         # What the open transaction has settled; None: no transactions.
         self._uncommitted: list[Run] | None = None
-        self.count = 0
+        self.count = self.new_gaps = self._reported_runs = 0
         self.next_tag = first_tag
 
     def __contains__(self, tag: int) -> bool:
@@ -182,6 +189,11 @@ class UnackedWindow:
         self.count = 0
         return merge_adjacent(taken)
 
+    def take_new_gaps(self) -> int:
+        """For the event `GapsLeft`."""
+        count, self.new_gaps = self.new_gaps, 0
+        return count
+
     def _index_of(self, tag: int) -> int | None:
         at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG_KEY) - 1
         return None if at < self._head or self._runs[at][1] < tag else at
@@ -198,6 +210,7 @@ class UnackedWindow:
             runs[at] = (first, first_tag - 1, consumer, first_id)
             if last_tag < last:
                 runs.insert(at + 1, rest)
+                self._count_gap()
         elif last_tag < last:
             runs[at] = rest
         elif at == self._head:
@@ -205,6 +218,14 @@ class UnackedWindow:
             self._drop_settled_runs()
         else:
             del runs[at]
+
+    def _count_gap(self) -> None:
+        run_count = len(self._runs) - self._head
+        if run_count >= self._reported_runs + GAPS_STEP:
+            self.new_gaps += GAPS_STEP
+            self._reported_runs = run_count
+        elif run_count < self._reported_runs - GAPS_STEP:
+            self._reported_runs = run_count + GAPS_STEP
 
     def _drop_settled_runs(self) -> None:
         if self._head == len(self._runs) or self._head > max(_SETTLED_RUNS_MAX, len(self._runs) // 2):

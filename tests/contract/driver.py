@@ -65,6 +65,10 @@ class Driver(ABC):
     def ack(self) -> None:
         """Acknowledge all messages so far."""
 
+    def ack_every_second(self) -> None:
+        """Of all messages so far, none of which is settled. Only for a dialect that `has_transactions`."""
+        raise NotImplementedError
+
     def give_back(self) -> None:
         """Return all messages so far, without calling them failed. Only for a dialect that `has_transactions`."""
         raise NotImplementedError

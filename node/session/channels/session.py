@@ -15,7 +15,7 @@ from node.broker.metadata.records import Scope
 from node.broker.queues import commands
 from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing
 from node.errors import AmqpError, InternalError, ResourceError
-from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
+from node.message.channel_events import ChannelClosed, ChannelClosing, GapsLeft, Publish, Request, Settle
 from node.message.codec import totals
 from node.session.access import login
 from node.session.access.readers import ReadPermission
@@ -89,10 +89,14 @@ class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
             self.touch()
 
     def _handle_other(
-        self, event: EventT | ChannelClosing | ChannelClosed | ConnectionClosing | ConnectionClosed
+        self, event: EventT | GapsLeft | ChannelClosing | ChannelClosed | ConnectionClosing | ConnectionClosed
     ) -> None:
         """The core reads ahead, so a channel may have ended before its last events."""
         match event:
+            case GapsLeft(channel, run_count):
+                if channel.session is not None:
+                    holders = (each.progress for each in channel.session.holders.values())
+                    self.context.windows.charge_gaps(self, holders, run_count)
             case ChannelClosing(channel):
                 if channel.session is not None:
                     channel.session.handle(event)

@@ -165,6 +165,10 @@ class AckProgress:
             self._older_sample, self._newer_sample = self._newer_sample, (now_ms, self._settled_count)
 
     @property
+    def unsettled_count(self) -> int:
+        return sum([batch[UNSETTLED] for batch in self.batches])
+
+    @property
     def held_since_ms(self) -> int | None:
         """When its oldest unsettled message was sent. With many unsettled runs, it may be a little earlier."""
         return self.batches[0][SENT_MS] if self.batches else None

@@ -9,8 +9,12 @@ A reader of a stream begins with a cap, because each one has the whole stream be
 usual prefetch gets one last, because its acks free memory.
 
 No cap is 0, so a client that settles its messages goes on. Nothing within a client's prefetch goes back.
+
+A client that settles only some messages of a run cuts it, and each gap costs as much as a run. No cap prevents that,
+because the client has the messages already. So its acks wait for measurements, and without room it is closed.
 """
 
+from collections.abc import Iterable
 from itertools import islice
 from typing import Final
 
@@ -18,8 +22,10 @@ from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.broker.version import Capability
 from node.errors import ResourceError
+from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
 from node.session.delivery.getter import Getter
+from node.session.delivery.progress import AckProgress
 from node.session.flow_control.charges import ASSIGNED_RUN
 from node.session.flow_control.memory_guard import MemoryGuard
 
@@ -83,6 +89,22 @@ class WindowCaps:
             raise ResourceError("low on memory: acknowledge messages before you get more")
         getter.peak += 1
         self._memory_guard.spend(ASSIGNED_RUN)
+
+    def charge_gaps(self, session: ClientConnection, holders: Iterable[AckProgress], run_count: int) -> None:
+        """Charge the gaps that a client has left in the deliveries of a channel.
+
+        It is closed only if it holds more than a cap allows now. So it gets on when it has connected again.
+        """
+        guard = self._memory_guard
+        if guard.is_exhausted(ASSIGNED_RUN, is_urgent=False):
+            held = max([each.unsettled_count for each in holders], default=0)
+            if held > 2 * self._fair_share_cap(1) and guard.is_exhausted(
+                ASSIGNED_RUN, is_urgent=held <= USUAL_PREFETCH_MAX
+            ):
+                text = "too many gaps between unacknowledged messages; settle each, or lower the prefetch"
+                session.fail(ResourceError(f"low on memory: {text}"))
+                return
+        guard.pace(session, ASSIGNED_RUN.times(run_count))
 
     @property
     def is_busy(self) -> bool:

@@ -50,6 +50,10 @@ class AmqpDriver(Driver):
             self._amqp.ack(CONSUMING, self._last_tag, multiple=True)
             self._last_tag = 0
 
+    def ack_every_second(self) -> None:
+        for tag in range(2, self._last_tag + 1, 2):
+            self._amqp.ack(CONSUMING, tag)
+
     def give_back(self) -> None:
         self._amqp.nack(CONSUMING, self._last_tag, multiple=True)
         self._last_tag = 0

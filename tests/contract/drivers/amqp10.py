@@ -56,6 +56,10 @@ class Amqp10Driver(Driver):
         if self._session.expected_id:
             self._session.settle(0, self._session.expected_id - 1)
 
+    def ack_every_second(self) -> None:
+        for delivery_id in range(1, self._session.expected_id, 2):
+            self._session.settle(delivery_id, delivery_id)
+
     def give_back(self) -> None:
         self._session.settle(0, self._session.expected_id - 1, outcome=p.RELEASED)
 

@@ -37,6 +37,10 @@ class StompDriver(Driver):
     def ack(self) -> None:
         self._answer("ACK")
 
+    def ack_every_second(self) -> None:
+        del self._unacked[::2]
+        self.ack()
+
     def give_back(self) -> None:
         self._answer("NACK")
 

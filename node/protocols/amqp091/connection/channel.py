@@ -18,7 +18,7 @@ from node.errors import (
     UnexpectedFrame,
 )
 from node.limits import CLOSE_DRAIN_TIMEOUT_MS
-from node.message.channel_events import ACKED, ChannelClosing, Disposition, Publish, Request, Settle
+from node.message.channel_events import ACKED, ChannelClosing, Disposition, GapsLeft, Publish, Request, Settle
 from node.message.codec import totals
 from node.message.published_run import PublishedRun
 from node.protocols.amqp091.connection import states
@@ -276,6 +276,8 @@ class Channel:
                 before.deliveries.extend(deliveries)
             else:
                 events.append(_new_tuple(Settle, (self, outcome, deliveries, 0)))
+            if self.unacked.new_gaps:
+                events.append(GapsLeft(self, self.unacked.take_new_gaps()))
         if unknown is not None:
             raise unknown_tag(unknown)
 

@@ -8,7 +8,7 @@ from enum import Enum, auto
 
 from node.errors import AmqpError, FrameError, SoftError
 from node.limits import AMQP10_LINKS_MAX, AMQP10_WINDOW_FRAMES
-from node.message.channel_events import ACKED, Deliveries, Disposition, Request, Settle
+from node.message.channel_events import ACKED, Deliveries, Disposition, GapsLeft, Request, Settle
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
 from node.protocols.amqp10.connection.events import Attached, CreditChange, TransactionalOutcomes
 from node.protocols.amqp10.connection.incoming import IncomingLink
@@ -240,6 +240,8 @@ class Session:
                 windows.shared.events.append(
                     event if txn is None else TransactionalOutcomes(link, txn, event)
                 )
+                if windows.unsettled.new_gaps:
+                    windows.shared.events.append(GapsLeft(link, windows.unsettled.take_new_gaps()))
 
     # Dispositions in transactions (section 4.4.2)
 

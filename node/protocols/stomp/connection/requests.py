@@ -10,6 +10,7 @@ from node.message.channel_events import (
     ChannelHandle,
     Deliveries,
     Disposition,
+    GapsLeft,
     Publish,
     Request,
     Settle,
@@ -94,7 +95,13 @@ class Requests:
         finally:  # the acks before a wrong one count
             if taken:
                 self.events.append(Settle(self._channel, outcome, taken))
+        if self.subscriptions.new_gaps:
+            self._report_gaps()
         return taken
+
+    def _report_gaps(self) -> None:
+        self.events.append(GapsLeft(self._channel, self.subscriptions.new_gaps))
+        self.subscriptions.new_gaps = 0
 
     def handle(self, frame: Frame) -> None:
         receipt = frame.headers.get(b"receipt")
@@ -185,6 +192,8 @@ class Requests:
                     settled.append(Settle(self._channel, outcome, []))
                 self.subscriptions.take(prefix, number, number, settled[-1].deliveries)
         self.step(Commit(name, settled), *receipts, receipt)
+        if self.subscriptions.new_gaps:
+            self._report_gaps()
 
     def _known_transaction_in(self, frame: Frame) -> bytes:
         name = require_header(frame, b"transaction")

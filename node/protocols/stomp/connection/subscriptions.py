@@ -35,14 +35,14 @@ class Subscription:
 
 
 class Subscriptions:
-    """One that has ended stays in `by_prefix` until its messages are settled."""
+    """One that has ended stays in `by_prefix` until its messages are settled. `new_gaps` are those of all."""
 
-    __slots__ = ("_opened_count", "_session_id", "_version", "by_prefix")
+    __slots__ = ("_opened_count", "_session_id", "_version", "by_prefix", "new_gaps")
 
     def __init__(self, session_id: str, version: str) -> None:
         self._session_id = session_id.encode()
         self._version = version
-        self._opened_count = 0
+        self._opened_count = self.new_gaps = 0
         self.by_prefix: dict[bytes, Subscription] = {}
 
     def open(self, tag: str, subscription_id: bytes | None, mode: AckMode) -> bytes:
@@ -70,6 +70,8 @@ class Subscriptions:
             first = subscription.unacked.oldest_tag
         deliveries, unknown = subscription.unacked.take(first, last)
         taken += deliveries
+        if subscription.unacked.new_gaps:
+            self.new_gaps += subscription.unacked.take_new_gaps()
         self._drop_if_settled(prefix)
         if unknown is not None:
             raise unknown_ack_error(prefix, unknown)
