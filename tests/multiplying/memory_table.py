@@ -497,13 +497,32 @@ def _fanouts() -> Iterator[Row]:
     ):
         prepare = partial(_fanout, count, arguments)
         yield Row(f"30 ids for {count} {name} queues", prepare, {"message to so many queues"}, count=6)
+    yield Row("20 priorities for 64 queues", _priority_fanout, {"message to so many queues"}, count=6)
 
 
-def _fanout(count: int, arguments: dict[str, Any], scene: Scene) -> Create:
+def _bind_queues(count: int, arguments: dict[str, Any], scene: Scene) -> Any:
+    """Returns their client."""
     client = scene.here.client()
     for name in map(str, range(count)):
         declare = m.QueueDeclare(0, name, durable=True, arguments=arguments)
         scene.call(client, declare, m.QueueBind(0, name, "amq.fanout"))
+    return client
+
+
+def _priority_fanout(scene: Scene) -> Create:
+    client = _bind_queues(64, {"x-max-priority": 255}, scene)
+
+    def create(number: int) -> None:
+        priorities = [BasicProperties(priority=(20 * number + at) % 256) for at in range(20)]
+        client.write(
+            b"".join([content(1, "", b"m", exchange="amq.fanout", properties=each) for each in priorities])
+        )
+
+    return create
+
+
+def _fanout(count: int, arguments: dict[str, Any], scene: Scene) -> Create:
+    client = _bind_queues(count, arguments, scene)
 
     def create(number: int) -> None:
         """In one entry, which is on the disk of a real node, and counts here."""
