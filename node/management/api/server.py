@@ -167,10 +167,11 @@ class Api:
         if isinstance(result, ByteStream):
             http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
             return await write_stream(http, result)
-        if isinstance(result, Listing) and is_unpaginated(http.query):
-            response = await _list_response(result, http.query, claim)
-        else:
-            response = await _to_response(result, http.query, partial(_buffer, claim))
+        async with claim.making(result):
+            if isinstance(result, Listing) and is_unpaginated(http.query):
+                response = await _list_response(result, http.query, claim)
+            else:
+                response = await _to_response(result, http.query, partial(_buffer, claim))
         del result  # a slow reader pins only what is counted
         is_streamed = not isinstance(response.body, bytes | None)
         if http.method == "HEAD" and is_streamed:
@@ -235,7 +236,8 @@ async def _get_watched(request: ApiRequest, target: str, claim: Claim) -> web.Re
         result = await _call_handler(resource, request)
         if isinstance(result, EventStream):
             raise errors.bad_request("this is a stream itself")
-        return await _to_response(result, query, partial(_join, claim))
+        async with claim.making(result):
+            return await _to_response(result, query, partial(_join, claim))
     except _HANDLED_ERRORS as error:
         return _error_response(error)
 

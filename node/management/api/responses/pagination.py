@@ -8,6 +8,7 @@ import asyncio
 import re
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import Any, Generic, TypeVar
 
 from node.broker.metadata.accounts.permissions import automaton_of
@@ -81,6 +82,13 @@ class Listing(Generic[Row]):
         self._column_getter = value_in
         self._prefetch_details = prepare
         self._prepare_sort = prepare_sort
+
+    def has_many_rows(self) -> bool:
+        """Whether they exceed a page. Sorting and rendering them then takes memory that no claim counts."""
+        rows = iter(self._rows)
+        first = list(islice(rows, PAGE_SIZE_MAX + 1))
+        self._rows = chain(first, rows)
+        return len(first) > PAGE_SIZE_MAX
 
     async def answer(self, query: Mapping[str, str]) -> Iterator[JsonRow | EncodedRow] | dict[str, Any]:
         """All rows, one page with its counts, or for an export all rows that match the filter."""

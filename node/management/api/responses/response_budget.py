@@ -2,10 +2,12 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext, suppress
 from typing import Final
+from weakref import WeakValueDictionary
 
 from node.errors import ResourceError
+from node.management.api.responses.pagination import Listing
 from node.management.view.node import NodeView
 from node.session.flow_control.budget import Budget, Tenant
 
@@ -13,6 +15,8 @@ SMALL_BYTES_MAX: Final = 64 << 10
 """A smaller response is not counted, and so never refused."""
 COPIES: Final = 3
 """Of a message on its way out: as it was read from the disk, in its entry, and by itself."""
+LONG_LISTS_MAX: Final = 2
+"""Of one user that are made at once. They share one core, so more would only hold their rows for longer."""
 WAIT_S_MAX = 10.0
 REFUSAL: Final = "low on memory: other large responses take all room now; try again, or ask for less"
 
@@ -27,6 +31,7 @@ class ResponseBudget:
         self._view = view
         self._budget: Budget[Claim] = Budget(0, ())
         self.freed = asyncio.Event()
+        self.list_turns: WeakValueDictionary[Tenant, asyncio.Semaphore] = WeakValueDictionary()
 
     @contextmanager
     def claim(self, user: str, *, is_repeatable: bool) -> Iterator["Claim"]:
@@ -64,6 +69,12 @@ class Claim:
     @property
     def size_bytes(self) -> int:
         return max(self._reserved_bytes, self._encoded_bytes)
+
+    def making(self, result: object) -> AbstractAsyncContextManager[None]:
+        """Enter this to turn a handler's result into a body. A long list waits for its turn."""
+        if isinstance(result, Listing) and result.has_many_rows():
+            return self._budget.list_turns.setdefault(self.user, asyncio.Semaphore(LONG_LISTS_MAX))
+        return nullcontext()
 
     async def reserve(self, size_bytes: int) -> None:
         """Wait for room for the messages that a handler may read. Raises ResourceError."""

@@ -10,8 +10,10 @@ import pytest
 from node.errors import ResourceError
 from node.management.api.resources.messages import get_publish
 from node.management.api.resources.messages.payloads import PIECE_BYTES, show_payload
+from node.management.api.resources.topology.bindings import AllBindings
 from node.management.api.responses import response_budget
 from node.management.api.responses.json_writer import encode_json, stream_json
+from node.management.api.responses.pagination import PAGE_SIZE_MAX, Listing
 from node.management.api.responses.response_budget import ResponseBudget
 from node.session.flow_control.memory_guard import Room
 from tests.management.api.client import ApiDriver
@@ -94,3 +96,35 @@ def test_responses_take_turns_and_only_a_repeatable_one_is_refused(api: ApiDrive
             await waiting
 
     asyncio.run(scene())
+
+
+@pytest.mark.parametrize("query", ["", "?page=1"])
+@pytest.mark.parametrize(("rows", "at_once"), [(PAGE_SIZE_MAX, 5), (PAGE_SIZE_MAX + 1, 2)])
+def test_long_lists_of_a_user_are_made_two_at_a_time(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch, query: str, rows: int, at_once: int
+) -> None:
+    budget, all_asked = ResponseBudget(api.view), asyncio.Event()
+    asked, begun, begun_early = [], [], []
+
+    async def prepare(_rows: object) -> None:
+        begun.append(True)
+        await all_asked.wait()
+
+    async def get(*_: object) -> Listing[dict[str, str]]:
+        asked.append(True)
+        return Listing([{"name": str(number)} for number in range(rows)], prepare=prepare)
+
+    async def scene() -> None:
+        answers = asyncio.gather(*[api.request("GET", f"bindings{query}") for _ in range(5)])
+        while len(asked) < 5 or len(begun) < at_once:
+            await asyncio.sleep(0)
+        for _ in range(100):  # any other would begin in these turns
+            await asyncio.sleep(0)
+        begun_early.extend(begun)
+        all_asked.set()
+        assert {each.status for each in await answers} == {200}
+
+    monkeypatch.setattr("node.management.api.server.ResponseBudget", lambda _: budget)
+    monkeypatch.setattr(AllBindings, "get", get)
+    asyncio.run(scene())
+    assert (len(begun_early), len(begun)) == (at_once, 5)
