@@ -8,7 +8,6 @@ directory that has an identity can be claimed on a full disk.
 import contextlib
 import errno
 import fcntl
-import json
 import logging
 import os
 import time
@@ -18,7 +17,7 @@ from typing import Self
 
 from cluster.roster import Formation
 from node.config.settings import Config
-from node.storage import fsync
+from node.storage import checked_json, fsync
 
 logger = logging.getLogger(__name__)
 
@@ -110,7 +109,7 @@ class DataDirectory:
         )
         fields_set = {key: value for key, value in asdict(self.identity).items() if value != ""}
         try:
-            write_file(self.path / IDENTITY_FILE, json.dumps(fields_set, indent=1) + "\n")
+            write_file(self.path / IDENTITY_FILE, checked_json.encode(fields_set, indent=1))
         except OSError as error:
             if error.errno not in NO_SPACE_ERRNOS or not self.has_identity:
                 raise StartupError(f"data directory {self.path}: {describe(error)}") from error
@@ -237,7 +236,7 @@ def _stored_identity(path: Path) -> DirectoryIdentity | None:
 
 def _read_identity(file: Path) -> DirectoryIdentity:
     """Read an identity. A later release may add fields within a format."""
-    stored = json.loads(file.read_bytes())
+    stored = checked_json.decode(file.read_bytes())
     if stored["format"] != FORMAT:
         raise StartupError(
             f"{file} has format {stored['format']}, this program knows {FORMAT}: run the release that wrote it"

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.roster import Roster
+from node.storage import checked_json
 from node.storage.data_directory import write_file
 
 logger = logging.getLogger(__name__)
@@ -26,7 +27,7 @@ def read_roster(directory: Path) -> StoredRoster | None:
     """None if the file is missing or damaged: the store and the other nodes have its content too."""
     file = directory / ROSTER_FILE
     try:
-        stored = json.loads(file.read_bytes())
+        stored = checked_json.decode(file.read_bytes())
         roster = Roster.decode(json.dumps(stored["roster"]).encode())
         return StoredRoster(str(stored["cluster_id"]), int(stored["node"]), roster)
     except FileNotFoundError:
@@ -43,4 +44,4 @@ def write_roster(directory: Path, stored: StoredRoster) -> None:
         "node": stored.node,
         "roster": json.loads(stored.roster.encode()),
     }
-    write_file(directory / ROSTER_FILE, json.dumps(document) + "\n")
+    write_file(directory / ROSTER_FILE, checked_json.encode(document))

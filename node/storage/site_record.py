@@ -5,14 +5,13 @@ that a crash has interrupted.
 """
 
 import contextlib
-import json
 import logging
 import os
 from dataclasses import asdict, dataclass, fields, replace
 from itertools import count
 from pathlib import Path
 
-from node.storage import fsync
+from node.storage import checked_json, fsync
 from node.storage.data_directory import IDENTITY_FILE, StartupError, describe, lock_directory, write_file
 from node.storage.roster_file import ROSTER_FILE
 
@@ -46,7 +45,7 @@ class SiteRecord:
 def read_record(data: Path) -> SiteRecord:
     """Raises StartupError: to guess could undo a promotion."""
     try:
-        stored = json.loads((data / FILE).read_bytes())
+        stored = checked_json.decode((data / FILE).read_bytes())
         record = SiteRecord(**{each.name: stored[each.name] for each in fields(SiteRecord)})
         return replace(record, left=tuple(record.left))
     except (FileNotFoundError, NotADirectoryError):
@@ -61,7 +60,7 @@ def read_record(data: Path) -> SiteRecord:
 
 def write_record(data: Path, record: SiteRecord) -> None:
     """Atomic and durable. Raises OSError."""
-    write_file(data / FILE, json.dumps(asdict(record)) + "\n")
+    write_file(data / FILE, checked_json.encode(asdict(record)))
 
 
 def end_promotion(data: Path) -> None:

@@ -262,7 +262,7 @@ class Scrubber:
         self._saved_s = time.monotonic()
         with suppress(OSError, StoreError):  # on a full disk, a restart repeats a part of the pass
             await self._in_thread(
-                partial(write_file, self.environment.path / STATE_FILE, self._state.model_dump_json())
+                partial(write_file, self.environment.path / STATE_FILE, self._state.encode())
             )
 
     async def _in_thread(self, work: Callable[[], T]) -> T:

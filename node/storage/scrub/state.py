@@ -7,6 +7,7 @@ from typing import Annotated, NamedTuple
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, PlainSerializer
 
+from node.storage import checked_json
 from node.storage.lmdb import schema
 
 logger = logging.getLogger(__name__)
@@ -74,12 +75,14 @@ class ScrubState(BaseModel):
     damages: list[Damage] = []  # not repaired yet
     has_untracked: bool = False  # there were too many for that list
 
+    def encode(self) -> str:
+        return checked_json.encode(self.model_dump(mode="json"))
+
 
 def read_scrub_state(store: Path) -> ScrubState | None:
     """None if there is none yet. A damaged one makes a pass due."""
     try:
-        text = (store / STATE_FILE).read_bytes()
-        return ScrubState.model_validate_json(text)
+        return ScrubState.model_validate(checked_json.decode((store / STATE_FILE).read_bytes()))
     except FileNotFoundError:
         return None
     except (OSError, ValueError):
