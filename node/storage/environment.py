@@ -32,6 +32,7 @@ from node.storage.migration import migrate
 from node.storage.sparse_file import SparseFile
 
 FORMAT = 6
+"""It has no checksum, so no later format may differ from it in only one bit. The next one is 8."""
 OLDER_FORMATS = ("3", "4", "5")
 """Directories of these formats get the present one when opened (migration.py). Older programs cannot read them then."""
 MAP_BYTES = 1 << 40
@@ -268,11 +269,8 @@ class Environment:
         elif stored_format in OLDER_FORMATS:
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
-            # The format has no checksum, but no release before this format has counted its groups.
-            if (
-                not (stored_format.isdecimal() and int(stored_format) > FORMAT)
-                and b"groups" in self.meta.plain()
-            ):
+            # No release before this format has counted its groups.
+            if not is_later_format(stored_format) and b"groups" in self.meta.plain():
                 raise damaged(self.path, f"its table meta is not one of format {stored_format!r}")
             raise unknown_version(self.path, f"format {stored_format}, this program knows {FORMAT}")
         if is_unclaimed and self.meta.require(b"groups") == "0":
@@ -339,6 +337,11 @@ class Environment:
         if is_new:  # only now, when its files exist: from here on a missing file means damage
             self.meta.put({b"journal": str(self._journal_progress)})
         return journal
+
+
+def is_later_format(text: str) -> bool:
+    flipped_bits = (int.from_bytes(text.encode()) ^ int.from_bytes(b"%d" % FORMAT)).bit_count()
+    return text.isdecimal() and int(text) > FORMAT and flipped_bits > 1
 
 
 def _boot_after(boot: int) -> int:

@@ -110,6 +110,6 @@ def test_changed_bit_in_the_format_does_not_drop_the_journal(tmp_path: Path) -> 
 def test_later_format_is_refused(tmp_path: Path) -> None:
     """A newer program may have written what this one does not know."""
     written(tmp_path)
-    convert_to_legacy(tmp_path, "7")
-    with pytest.raises(UnknownVersion, match="has format 7, this program knows 6"):
+    convert_to_legacy(tmp_path, "8")
+    with pytest.raises(UnknownVersion, match="has format 8, this program knows 6"):
         Harness(tmp_path)

@@ -6,7 +6,7 @@ from functools import cached_property, partial
 from itertools import count
 
 from node.storage.checksum import Buffer, matches
-from node.storage.environment import FORMAT, OLDER_FORMATS, SHARED_TABLES
+from node.storage.environment import FORMAT, OLDER_FORMATS, SHARED_TABLES, is_later_format
 from node.storage.errors import CorruptRow
 from node.storage.lmdb import meta_table, schema
 from node.storage.lmdb.decoder import Cell, Table
@@ -58,8 +58,7 @@ class RowChecks:
         if table == b"rows":
             return partial(_is_checkpoint_row, key)
         if (table, key) == (b"meta", meta_table.FORMAT):
-            is_older = self._find(table, b"groups") is None
-            return lambda value: is_older or (bytes(value).isdigit() and int(bytes(value)) >= FORMAT)
+            return _is_format if self._find(table, b"groups") is not None else lambda _: True
         if table == b"meta" and self._has_older_format:
             return lambda _: True
         return lambda value: matches(int.from_bytes(value[:4]), key, value[4:])
@@ -94,6 +93,12 @@ class RowChecks:
     def _find(self, table: bytes, key: bytes) -> Cell | None:
         cell = next(self._trees.rows(self.tables[table], key), None) if table in self.tables else None
         return cell if cell is not None and cell.key == key else None
+
+
+def _is_format(value: Buffer) -> bool:
+    """Of a store that is not older than this program."""
+    text = str(value, errors="replace")
+    return text == str(FORMAT) or is_later_format(text)
 
 
 def _is_full(cell: Cell | None) -> bool:
