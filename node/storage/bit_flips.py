@@ -1,8 +1,11 @@
 """Corrects single flipped bits in a store that does not serve, by trying each bit of what has failed a check.
 
 A bit of LMDB's structure is changed only if each page of the file then has exactly one owner, and all counts are right.
-A bit of a value is changed if its checksum then matches. Wider damage passes that by chance, once in 2**28 / n times
-for n bytes. So this is only for small values, and only for those of which no peer has a copy.
+
+A checksum alone cannot justify a change: wider damage passes a search of n bytes by chance, once in 2**28 / n times. So
+a second check must agree. For a record of the journal that is its seal, and for a row in LMDB an equal copy in the
+journal. Only a bit in the first `UNCONFIRMED_BYTES_MAX` of something that is no entry needs none. Values are searched
+only where no peer has a copy.
 
 Each correction writes one byte in place, and is logged, so it needs no space and can be undone.
 """
@@ -39,6 +42,8 @@ logger = logging.getLogger(__name__)
 
 VALUE_BYTES_MAX = 32 << 10
 """The time of a search grows with the square of the size."""
+UNCONFIRMED_BYTES_MAX = 256
+"""Wider damage passes a search of so many bytes once in a million times."""
 SEARCHES_MAX = 16
 """In one file. More damage than this does not come from single bits."""
 
@@ -107,10 +112,21 @@ class _Search:
         if bit is None and not (cell.is_table or piece_of(leaf.table, cell.key)):
             with suppress(ValueError, struct.error):
                 check = RowChecks(trees).check_of(leaf.table, cell.key)
-                if (found := _flipped_bit(trees.value(cell), check, self._poll)) is not None:
+                found = _flipped_bit(value := trees.value(cell), check, self._poll)
+                if found is not None and self._is_confirmed(leaf.table, value, found):
                     bit = 8 * span.start + found
         if bit is not None:
             _flip(self._store / "data.mdb", bit)
+
+    def _is_confirmed(self, table: bytes, value: bytes, bit: int) -> bool:
+        """The journal keeps a flushed record until it needs the space."""
+        if bit < 8 * UNCONFIRMED_BYTES_MAX and not has_entries(table):
+            return True
+        corrected = bytearray(value)
+        corrected[bit // 8] ^= 1 << bit % 8
+        copy = corrected[schema.ROW_HEAD_BYTES :] if table == b"rows" else corrected
+        files = filter(Path.exists, _journal_files(self._store))
+        return any(copy in blocks.strip_stamps(_whole_blocks(file)) for file in files)
 
     def _is_row_intact(self, leaf: Leaf, at: int, bit: int) -> bool:
         with suppress(BrokenStructure):
@@ -162,20 +178,45 @@ class _Search:
 def correct_journal(store: Path, seed: bytes, flushed: int, poll: Poll) -> None:
     """Correct the stamps, and the records above `flushed`. Raises OSError."""
     stamps = Stamps(seed)
-    for file in [store / f"journal.{segment}" for segment in range(SEGMENTS)]:
+    for file in _journal_files(store):
         for at, stamp in islice(stamps.invalid(_whole_blocks(file), flushed), SEARCHES_MAX):
             if (bit := _flipped_bit(stamp, partial(stamps.is_valid, above=flushed), poll)) is not None:
                 _flip(file, 8 * at + bit)
         stamped, written = _whole_blocks(file), []
         with suppress(ValueError):  # the replay reports it
             written = stamps.written([stamped], flushed, is_lenient=True)
-        data = memoryview(bytearray(blocks.strip_stamps(stamped) if written else b""))
-        starts = [part.offset // BLOCK_BYTES * DATA_BYTES for part in written if part.is_complete]
-        searches = (bit for at in starts for bit in _search_record(data, at, seed, poll))
-        for bit in islice(searches, SEARCHES_MAX):
-            if bit is not None:
-                data[bit // 8] ^= 1 << bit % 8
-                _flip(file, 8 * blocks.file_offset(bit // 8) + bit % 8)
+        data, searches_left = (
+            memoryview(bytearray(blocks.strip_stamps(stamped) if written else b"")),
+            SEARCHES_MAX,
+        )
+        for offset in [part.offset for part in written if part.is_complete]:
+            rest, bits = data[offset // BLOCK_BYTES * DATA_BYTES :], []
+            for bit in islice(_search_record(rest, seed, poll), searches_left):
+                searches_left -= 1
+                if bit is not None:
+                    rest[bit // 8] ^= 1 << bit % 8
+                    bits.append(bit)
+            for bit in _confirmed_bits(memoryview(stamped)[offset:], rest, bits) if bits else ():
+                _flip(file, 8 * offset + _in_file(bit))
+
+
+def _confirmed_bits(stamped: memoryview, corrected: memoryview, bits: list[int]) -> list[int]:
+    """Both views begin with one record: as the file has it, and without its stamps."""
+    header = bytes(corrected[: record.HEADER_BYTES])
+    changed = bytearray(stamped[: blocks.file_bytes(record.total_bytes(header))])
+    for bit in map(_in_file, bits):
+        changed[bit // 8] ^= 1 << bit % 8
+    if blocks.matches_seal(changed):
+        return bits
+    return [bit for bit in bits if bit < 8 * min(record.head_bytes(header), UNCONFIRMED_BYTES_MAX)]
+
+
+def _in_file(bit: int) -> int:
+    return 8 * blocks.file_offset(bit // 8) + bit % 8
+
+
+def _journal_files(store: Path) -> list[Path]:
+    return [store / f"journal.{segment}" for segment in range(SEGMENTS)]
 
 
 def _whole_blocks(file: Path) -> bytes:
@@ -183,21 +224,21 @@ def _whole_blocks(file: Path) -> bytes:
     return data[: len(data) - len(data) % BLOCK_BYTES]
 
 
-def _search_record(data: memoryview, at: int, seed: bytes, poll: Poll) -> Iterator[int | None]:
-    """Yields the flipped bit of each damaged part, or None. The caller changes it in `data`."""
+def _search_record(data: memoryview, seed: bytes, poll: Poll) -> Iterator[int | None]:
+    """Yields the flipped bit of each damaged part of the first record, or None. The caller changes it in `data`."""
 
     def is_head(head: Buffer) -> bool:
         return record.lengths_at(memoryview(head), 0, seed) is not None
 
-    if not is_head(data[at:]):
-        header = data[at : at + record.HEADER_BYTES]  # first, because it has the length of the rest
-        bit = _flipped_bit(header, lambda _: is_head(data[at:]), poll)
+    if not is_head(data):
+        header = data[: record.HEADER_BYTES]  # first, because it has the length of the rest
+        bit = _flipped_bit(header, lambda _: is_head(data), poll)
         if bit is None:
-            bit = _flipped_bit(data[at : at + record.head_bytes(bytes(header))], is_head, poll)
-        yield None if bit is None else 8 * at + bit
-    if (lengths := record.lengths_at(data, at, seed)) is None:
+            bit = _flipped_bit(data[: record.head_bytes(bytes(header))], is_head, poll)
+        yield bit
+    if (lengths := record.lengths_at(data, 0, seed)) is None:
         return
-    for each in record.decode(data, at, lengths[1], 0, checks_rows=False) or ():
+    for each in record.decode(data, 0, lengths[1], 0, checks_rows=False) or ():
         for index, _, offset, length in each.entries + each.live_rows:
             check = partial(schema.entry_is_intact, each.write.group, index)
             if not check(row := data[offset : offset + length]):

@@ -15,6 +15,8 @@ cdef enum:
     SECTOR_BYTES = 512
     DATA_BYTES = 4032
     STAMP_BYTES = 8
+    SEAL_BYTES = 8
+    SEALED_BYTES_MAX = 256 << 10
 
 
 def fill_stamped(blocks, parts, seed, uint64_t sequence, bint is_first, bint is_last):
@@ -22,19 +24,25 @@ def fill_stamped(blocks, parts, seed, uint64_t sequence, bint is_first, bint is_
     cdef uint64_t inner = <uint32_t>sequence | check << 32
     cdef uint64_t first = inner ^ FIRST << 32 if is_first else inner
     cdef uint64_t last = inner ^ LAST << 32 if is_last else inner
+    cdef uint64_t seal
+    cdef Py_ssize_t spare
     cdef Py_buffer view
     PyObject_GetBuffer(blocks, &view, PyBUF_WRITABLE)
     try:
         if view.len == 0 or view.len % BLOCK_BYTES:
             raise ValueError("not a whole number of blocks")
-        _spread(<char *>view.buf, <char *>view.buf + view.len, parts, inner)
+        spare = _spread(<char *>view.buf, <char *>view.buf + view.len, parts, inner)
         memcpy(<char *>view.buf + SECTOR_BYTES - STAMP_BYTES, &first, STAMP_BYTES)
         memcpy(<char *>view.buf + view.len - STAMP_BYTES, &last, STAMP_BYTES)
+        if is_first and is_last and spare >= SEAL_BYTES and view.len <= SEALED_BYTES_MAX:
+            seal = xxh3(blocks)
+            memcpy(<char *>view.buf + view.len - BLOCK_BYTES + DATA_BYTES - SEAL_BYTES, &seal, SEAL_BYTES)
     finally:
         PyBuffer_Release(&view)
 
 
-cdef int _spread(char *block, char *end, parts, uint64_t stamp) except -1:
+cdef Py_ssize_t _spread(char *block, char *end, parts, uint64_t stamp) except -1:
+    """Returns how many bytes it has filled up with zeros."""
     cdef Py_buffer view
     cdef Py_ssize_t done, count, at = 0
     for part in parts:
@@ -51,11 +59,12 @@ cdef int _spread(char *block, char *end, parts, uint64_t stamp) except -1:
         PyBuffer_Release(&view)
         if count:
             raise ValueError("the parts are longer than the blocks")
+    count = (end - block) // BLOCK_BYTES * DATA_BYTES - at
     while block != end:
         memset(block + at, 0, DATA_BYTES - at)
         _stamp(block, stamp)
         block, at = block + BLOCK_BYTES, 0
-    return 0
+    return count
 
 
 cdef inline void _stamp(char *block, uint64_t stamp) noexcept:

@@ -11,6 +11,9 @@ sectors:
 A stamp has 64 bits, in the machine's own byte order, like the numbers of LMDB. The lower half of the stamp is the lower
 half of the record's sequence. The upper half is a checksum of the full sequence. This checksum also encodes whether the
 sector is the first one of the record, the last one, or one between them.
+
+If a record leaves room, the 4032 bytes of its last block end with a seal: 64 bits of XXH3 over all its blocks, with
+zeros in the seal's place. Only a correction needs it (bit_flips.py), so a record is intact without one.
 """
 
 import errno
@@ -20,12 +23,16 @@ from itertools import chain, groupby
 from struct import Struct
 from typing import NamedTuple
 
+from xxhash import xxh3_64_intdigest
+
 from node.storage.checksum import Buffer, checksum
 
 BLOCK_BYTES = 4096
 SECTOR_BYTES = 512
 DATA_BYTES = 4032
 """Bytes of a record in one block."""
+SEALED_BYTES_MAX = 256 << 10
+"""A larger record has no seal, so that a busy node does not hash all its bytes twice."""
 
 _TAIL_BYTES = BLOCK_BYTES - DATA_BYTES
 _BLOCKS_PER_READ_MAX = 512  # in one call: IOV_MAX of Linux is 1024
@@ -40,6 +47,7 @@ _DISPLACED_WORD_SLICES = [
 ]
 """Where the words go that stamps replace, and where they are."""
 _WORD = Struct("=Q")
+_SEAL = slice(-_TAIL_BYTES - _WORD.size, -_TAIL_BYTES)
 _SEQUENCE_MODULUS = 1 << 32
 _FIRST, _INNER, _LAST = 0x55555555, 0, 0xAAAAAAAA  # far apart, so that no flipped bit makes one from another
 _SECTOR_POSITIONS = (_FIRST, _INNER, _LAST)
@@ -117,6 +125,8 @@ def fill_reference(  # noqa: PLR0917 - keywords would cost the compiled one time
         _WORD.pack(inner) * (len(words) // _WORDS_PER_SECTOR)
     ).cast("Q")
     words[_WORDS_PER_SECTOR - 1], words[-1] = first, last
+    if is_first and is_last and len(rest) >= _WORD.size and len(blocks) <= SEALED_BYTES_MAX:
+        blocks[_SEAL] = _WORD.pack(xxh3_64_intdigest(blocks))
 
 
 try:
@@ -125,6 +135,13 @@ try:
     fill = fill_stamped
 except ImportError:  # installed without a compiler
     fill = fill_reference
+
+
+def matches_seal(stamped: bytearray) -> bool:
+    """Whether the blocks of a record have a seal, and are as they were written."""
+    unsealed = stamped.copy()
+    unsealed[_SEAL] = bytes(_WORD.size)
+    return stamped[_SEAL] == _WORD.pack(xxh3_64_intdigest(unsealed))
 
 
 def _stamp_checksum(seed: bytes, sequence: int) -> int:

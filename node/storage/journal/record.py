@@ -131,6 +131,11 @@ def head_bytes(header: bytes) -> int:
     return HEADER_BYTES + int(_HEADER.unpack_from(header)[2])
 
 
+def total_bytes(header: bytes) -> int:
+    """How long a record is, if its header is intact."""
+    return head_bytes(header) + int(_HEADER.unpack_from(header)[3])
+
+
 def lengths_at(data: memoryview, at: int, seed: bytes) -> tuple[int, int, int] | None:
     """(sequence, length of the meta, length of the rows) of the record at `at`. None: no valid one stands there."""
     if len(data) - at < HEADER_BYTES or data[at : at + len(MAGIC)] != MAGIC:

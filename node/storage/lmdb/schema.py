@@ -42,6 +42,7 @@ _ENTRY_HEAD = struct.Struct(">QBQQ")
 ENTRY_HEAD_BYTES = _CHECKSUM.size + _ENTRY_HEAD.size
 """Bytes of an entry's row before its data."""
 _ROW_HEAD = struct.Struct(">II")  # checksum, length of the value
+ROW_HEAD_BYTES = _ROW_HEAD.size
 _HARD_STATE = struct.Struct(">QIQ?")
 _LEGACY_HARD_STATE = struct.Struct(">QIQ")  # without `recovering`, as older versions wrote it
 _SNAPSHOT = struct.Struct(">QQQI")

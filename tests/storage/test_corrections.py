@@ -1,0 +1,96 @@
+"""A single node changes a bit only if a second check agrees with the checksum."""
+
+from contextlib import closing, suppress
+from pathlib import Path
+
+import pytest
+
+from cluster.interfaces import GroupWrite
+from cluster.types import METADATA_GROUP, Entry, EntryKind, HardState, SnapshotMeta
+from node.runtime.damage.sole_copy import LossNotAccepted
+from node.storage.errors import DamagedStore
+from node.storage.journal.blocks import DATA_BYTES
+from node.storage.lmdb import schema
+from tests.storage.conftest import FIRST, Harness
+from tests.storage.damage import flip, flip_all
+from tests.storage.flip_campaign import ALONE, MEMBER, open_environment, opener_of
+
+SHARD = 1
+BODY, WRONG_BODY = b"<what the client has sent>", b"<what the disk made of it>"
+VALUE, WRONG_VALUE = BODY.rjust(300), WRONG_BODY.rjust(300)
+
+
+def entry_of(body: bytes) -> Entry:
+    return Entry(2, 1, EntryKind.NOOP, 1000, body)
+
+
+def store_with(directory: Path, file: str, body: bytes = BODY) -> Path:
+    """A row of the checkpoint and an entry behind it. The journal keeps its records when LMDB gets them."""
+    harness = Harness(store := directory / "store")
+    for group in (METADATA_GROUP, SHARD):
+        harness.store.form(group, FIRST)
+    write = GroupWrite(SHARD, entries=[Entry(1, 1, EntryKind.NOOP, 1000, b"")], hard_state=HardState(1, 1, 1))
+    write.checkpoint, write.checkpoint_rows = SnapshotMeta(1, 1, 1000, FIRST, 1), [(b"m", VALUE.upper())]
+    harness.write(write)
+    harness.write(GroupWrite(SHARD, entries=[entry_of(body)], hard_state=HardState(1, 1, 2)))
+    harness.close() if file == "data.mdb" else harness.crash()
+    return store
+
+
+def read(store: Path) -> tuple[bytes, list[tuple[bytes, bytes]]]:
+    (store / "check").touch()
+    with closing((logs := opener_of(store).open(ALONE)).environment):
+        return logs.view(SHARD).entry(2).data, list(logs.view(SHARD).rows())
+
+
+@pytest.mark.parametrize("file", ["journal.0", "data.mdb"])
+@pytest.mark.parametrize("text", [BODY, BODY.upper()], ids=["entry", "checkpoint"])
+def test_flipped_bit_is_corrected(tmp_path: Path, file: str, text: bytes) -> None:
+    assert flip_all((store := store_with(tmp_path, file)) / file, text)
+    assert read(store) == (BODY, [(b"m", VALUE.upper())])
+
+
+@pytest.mark.parametrize(
+    ("file", "right", "wrong"),
+    [
+        *[
+            (file, *[b"".join(schema.encode_entry(SHARD, entry_of(each))) for each in (BODY, WRONG_BODY)])
+            for file in ("journal.0", "data.mdb")
+        ],
+        ("data.mdb", *[schema.encode_row(SHARD, b"m", each.upper())[0] for each in (VALUE, WRONG_VALUE)]),
+    ],
+    ids=["record", "entry", "checkpoint"],
+)
+def test_wider_damage_that_passes_the_search_is_a_named_loss(
+    tmp_path: Path, file: str, right: bytes, wrong: bytes
+) -> None:
+    """The damage is one bit away from other bytes with a right checksum."""
+    store = store_with(tmp_path, file)
+    data = (store / file).read_bytes()
+    assert right in data
+    (store / file).write_bytes(data.replace(right, wrong[:-1] + bytes([wrong[-1] ^ 1])))
+    with pytest.raises(LossNotAccepted, match="in shard 1"):
+        read(store)
+
+
+@pytest.mark.parametrize("spare_bytes", [0, 7, 8])
+def test_record_without_room_for_a_seal_is_intact_but_not_corrected(tmp_path: Path, spare_bytes: int) -> None:
+    body = BODY.ljust(DATA_BYTES - 103 - spare_bytes)
+    assert read(store_with(tmp_path / "intact", "journal.0", body))[0] == body
+    flip_all((store := store_with(tmp_path, "journal.0", body)) / "journal.0", BODY)
+    found = None
+    with suppress(LossNotAccepted):
+        found = read(store)[0]
+    assert found == (body if spare_bytes == 8 else None)
+
+
+@pytest.mark.parametrize("bit", range(8))
+def test_no_flipped_bit_makes_another_format(tmp_path: Path, bit: int) -> None:
+    file = (store := store_with(tmp_path, "data.mdb")) / "data.mdb"
+    data = file.read_bytes()
+    for at in [at for at in range(len(data)) if data.startswith(b"format6", at)]:
+        flip(file, at + len(b"format"), bit)
+    with pytest.raises(DamagedStore, match="not one of format"):
+        opener_of(store).open(MEMBER)
+    opener_of(store).open(ALONE).environment.close()
+    open_environment(store).close()
