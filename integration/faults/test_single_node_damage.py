@@ -1,5 +1,6 @@
 """A node without peers corrects a flipped bit. After wider damage it names the loss, and serves the rest."""
 
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -8,7 +9,9 @@ from integration.faults.kept_queue import fill, publish
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_bodies, store_of
 from integration.nothing_lost import connected
+from node.runtime.processes.directories import directory_of
 from node.storage.lmdb.structure import Structure, reading_file
+from node.storage.roster_file import read_roster
 from tests.storage.damage import flip
 from tests.storage.flip_campaign import accept
 
@@ -62,7 +65,7 @@ def test_later_messages_outlive_a_lost_one_and_no_get_takes_another_in_its_place
         publish(node, 2)
         node.kill()
         overwrite(store_of(node) / "journal.0", JOBS[3])
-        accept_loss(cluster, "messages confirmed since", "queue 'jobs' of '/'")
+        accept_loss(cluster, "messages confirmed or moved there since", "queue 'jobs' of '/'")
         publish(node, 1)
         assert drain(node, "jobs") == JOBS[:3] + JOBS[4:] and drain(node, "kept") == [b"0", b"1", b"0"]
         assert store_of(node).with_suffix(".damaged").exists()
@@ -96,3 +99,44 @@ def test_shard_whose_checkpoint_is_lost_serves_again(tmp_path: Path) -> None:
         accept_loss(cluster, f"all messages in shard {group}", "queue 'kept'")
         publish(node, 1)
         assert drain(node, "kept") == [b"0"]
+
+
+@pytest.mark.parametrize("process", [1, 2])
+def test_node_of_two_processes_names_a_loss_and_serves_the_rest(tmp_path: Path, process: int) -> None:
+    """The second process also loses its copy of the definitions."""
+    settings = {"shards": 4, "cluster_port_step": 5, "processes": 2, "cluster_secret": None, "peers": None}
+    with Cluster(tmp_path, 1, settings) as cluster:
+        [node], names = cluster.nodes, ["in1", "in2"]
+
+        def shards_of(voter: int) -> list[int]:
+            stored = read_roster(node.home / "data")
+            assert stored is not None
+            return [
+                shard for shard, each in enumerate(stored.roster.placements) if shard and each.leader == voter
+            ]
+
+        assert wait_for(lambda: shards_of(2), READY_S_MAX)
+        cluster.wait_settled()
+        with connected(node) as channel:
+            channel.confirm_delivery()
+            for voter, name in enumerate(names, 1):
+                channel.queue_declare(name, durable=True)
+                if cluster.group_of(name) not in (shards := shards_of(voter)):
+                    assert node.command("queues", "move", name, "--to-shard", str(shards[0])).returncode == 0
+            channel.exchange_declare("hit-by-damage", durable=True)
+            for body, name in product(JOBS[:3], names):
+                channel.basic_publish("", name, name.encode() + body)
+        node.stop()
+        hit = names[process - 1]
+        for text in [hit.encode() + JOBS[1], b"hit-by-damage"][:process]:
+            overwrite(directory_of(node.home / "data", process) / "store" / "data.mdb", text)
+        node.start()
+        assert wait_for(lambda: not node.is_running, READY_S_MAX)
+        accept(node.log())
+        cluster.restart(node)
+        publish(node, 1)
+        node.stop()
+        cluster.restart(node)
+        assert drain(node, "kept") == [b"0"]
+        for name in names:
+            assert drain(node, name) == [name.encode() + body for body in JOBS[: 3 : 1 + (name == hit)]]

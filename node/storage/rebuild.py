@@ -124,7 +124,7 @@ def rebuild(
             rebuilt = _verify(environment, groups, progress, is_last=not can_quarantine(store))
             for group in rebuilt.emptied:
                 _keep_entries(environment, group, quarantine / ENTRIES, progress)
-                _empty(environment, group, first_configuration(group))
+                empty_replica(environment, group, first_configuration(group))
             environment.close_and_drop_journal(environment.mark)
         write_file(quarantine / DAMAGED_ENTRIES, json.dumps(rebuilt.damaged_entries))
         fsync.rename(copy, store)
@@ -288,7 +288,7 @@ def _keep_entries(environment: Environment, group: int, file: Path, progress: Pr
         kept.sync(True)
 
 
-def _empty(environment: Environment, group: int, first: Configuration) -> None:
+def empty_replica(environment: Environment, group: int, first: Configuration) -> None:
     changes = GroupDelta(
         is_deleted=True,
         replaces_rows=True,

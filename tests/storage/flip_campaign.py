@@ -12,7 +12,7 @@ import signal
 import sys
 import tempfile
 import traceback
-from collections import Counter, defaultdict
+from collections import Counter
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -27,20 +27,19 @@ from node.runtime.damage.sole_copy import LossNotAccepted
 from node.storage import rebuild
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore, StoreError
-from node.storage.journal import record
-from node.storage.lmdb.structure import FREE, FREE_LIST, MAIN, Structure, check_structure, reading_file
+from node.storage.lmdb.structure import check_structure
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantine
 from node.storage.scrub.state import STATE_FILE, ScrubState, read_scrub_state
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness
 from tests.storage.damage import flip
+from tests.storage.regions import regions_of
 
 ALONE, MEMBER = (
     first_roster([Profile(f"n{n + 1}", "") for n in range(count)], shards=2, replicas=count)
     for count in (1, 3)
 )
 GROUPS, CHECKPOINT, FLUSHED, LAST = range(3), 30, 36, 42
-PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 GOOD = (
     "harmless",
     "corrected",
@@ -74,7 +73,7 @@ class Campaign:
     def __init__(self, directory: Path) -> None:
         self._directory, self._original = directory, directory / "original"
         _fill(self._original)
-        self.regions = _regions_of(self._original)
+        self.regions = regions_of(self._original)
         with closing((logs := opener_of(self.copy()).open(MEMBER)).environment):
             self.expected = content_of(logs)
 
@@ -215,51 +214,7 @@ def _fill(store: Path) -> None:
         if index in (20, FLUSHED):
             harness = harness.reopen()
     harness.crash()
-    (store / STATE_FILE).write_text(ScrubState(planned_ms=1).model_dump_json())
-
-
-def _regions_of(store: Path) -> dict[str, list[tuple[str, range]]]:
-    regions: dict[str, list[tuple[str, range]]] = defaultdict(list)
-
-    def add(region: str, start: int, length: int, name: str = "data.mdb") -> None:
-        regions[region].append((name, range(start, start + length)))
-
-    with reading_file(store) as (read, size_bytes):
-        for leaf in (trees := Structure(store, read, size_bytes)).walk():
-            add("leaf header", leaf.offset, 16 + 2 * len(leaf.cells))
-            kinds = {
-                MAIN: "main table",
-                FREE_LIST: "free list",
-                b"meta": "small tables",
-                b"groups": "small tables",
-            }
-            for cell in leaf.cells:
-                value = trees.value_span(leaf, cell)
-                if cell.page:
-                    add("overflow header", value.start - 16, 16)
-                if leaf.table in kinds:
-                    add(kinds[leaf.table], leaf.offset + cell.start, cell.end - cell.start)
-                else:
-                    add("key and size", leaf.offset + cell.start, cell.end - cell.start - len(cell.inline))
-                    add("checkpoint" if leaf.table.startswith(b"row") else "entry", value.start, len(value))
-        for page, owner in enumerate(trees.owners):
-            header = read(at := page * PAGE_BYTES, 16)
-            if page < 2:
-                add("meta page", at, 152)
-            elif owner != FREE and header[:8] == page.to_bytes(8, "little") and header[10] == 1:
-                lower, upper = (int.from_bytes(header[each : each + 2], "little") for each in (12, 14))
-                add("branch page", at, lower)
-                add("branch page", at + upper, PAGE_BYTES - upper)
-    add("anywhere in data.mdb", 0, size_bytes)
-    for file in sorted(store.iterdir()):
-        add("any file", 0, file.stat().st_size, file.name)
-    data = (store / "journal.0").read_bytes()
-    for at in [at for at in range(0, len(data), 4096) if data.startswith(record.MAGIC, at)][: LAST - FLUSHED]:
-        add("record header", at, length := record.head_bytes(data[at:]), "journal.0")
-        add("record entries", at + length, int.from_bytes(data[at + 16 : at + 20]), "journal.0")
-    for at in range(504, len(data), 512):
-        add("stamp", at, 8, "journal.0")
-    return dict(regions)
+    (store / STATE_FILE).write_text(ScrubState(planned_ms=1).encode())
 
 
 def main(count: int) -> int:

@@ -11,14 +11,18 @@ import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
-from cluster.replication import rollback, roster_register
+from cluster.replication import rollback, roster_register, version
 from cluster.replication.checkpoint import ROSTER_ROW
 from cluster.replication.origin import BATCH_HEADER, Origins
 from cluster.types import METADATA_GROUP, Entry, EntryKind, HardState, SnapshotMeta
+from node.broker.metadata import changes
+from node.broker.metadata.records import MoveReason
+from node.broker.version import NEWEST
 from node.runtime.damage.sole_copy import LossNotAccepted
 from node.storage.bit_flips import damaged_tables
 from node.storage.errors import DamagedStore, DiskFull, StoreError
 from node.storage.lmdb.meta_table import MetaTable
+from tests.broker.metadata.driver import MetadataDriver
 from tests.storage.conftest import FIRST, Harness
 from tests.storage.flip_campaign import ALONE, MEMBER, accept, opener_of
 
@@ -55,6 +59,26 @@ def test_shard_that_a_recovery_has_emptied_accepts_the_batches_after_a_gap(tmp_p
     before, after = [BATCH_HEADER.unpack_from(each.data) for each in entries if each.kind == EntryKind.BATCH]
     (origins := Origins()).advance(*before)
     assert origins.accepts(*after) and after[1] & rollback.DATA_LOSS_FLAG
+
+
+@pytest.mark.parametrize("is_moving", [False, True])
+def test_named_loss_has_a_queue_that_is_moving_into_the_shard(tmp_path: Path, is_moving: bool) -> None:
+    """Its messages may be older than the lost entry, and its definition still names the shard that it leaves."""
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    commands = changes.declare_queue(1, "/", "jobs", **flags, arguments={}, group=2, session=1)
+    (driver := MetadataDriver()).run()  # a uid follows from the index of its entry
+    uid = driver.queue("jobs", group=2).uid
+    if is_moving:
+        commands += changes.plan_move(2, uid, source=2, target=SHARD, reason=MoveReason.OPERATOR)
+        commands += changes.begin_queue_cutover(3, uid, source=2, target=SHARD)
+    store = damaged_store(
+        tmp_path,
+        append(METADATA_GROUP, EntryKind.VERSION, version.encode(NEWEST)),
+        append(METADATA_GROUP, EntryKind.BATCH, BATCH_HEADER.pack(1, 1, 1) + b"".join(commands), 2),
+    )
+    named = "queue 'jobs'" if is_moving else "no known queue"
+    with pytest.raises(LossNotAccepted, match=f"confirmed or moved there in shard 1, with {named}"):
+        opener_of(store).open(ALONE)
 
 
 @pytest.mark.parametrize("place", ["log", "checkpoint"])

@@ -19,13 +19,13 @@ from tests.storage.flip_campaign import (
     ALONE,
     GOOD,
     MEMBER,
-    PAGE_BYTES,
     Campaign,
     accept,
     content_of,
     open_environment,
     opener_of,
 )
+from tests.storage.regions import PAGE_BYTES
 
 long = pytest.mark.long
 
@@ -127,10 +127,14 @@ def test_one_crash_has_the_store_checked_and_is_not_forgotten_by_that(
     [
         (
             "entry",
-            "lose messages confirmed since 1970-01-01T00:00:38Z in shard 1, with no known queue .see",
+            "lose messages confirmed or moved there since 1970-01-01T00:00:38Z in shard 1, with no known queue .see",
             38,
         ),
-        ("record", "lose the changes of definitions and users since 1970-01-01T00:00:36Z; messages", 36),
+        (
+            "record",
+            "lose the changes of definitions and users since 1970-01-01T00:00:36Z, with .*; messages",
+            36,
+        ),
         pytest.param("log.1", "lose messages of any age in shard 1", 0, marks=long),
         pytest.param("rows", "lose all messages in shard 1", 0, marks=long),
     ],

@@ -69,7 +69,12 @@ class StoreOpener:
                 set_reason("checks its store for damage: keep it running")
 
         try:
-            return self._open_or_check(roster, poll)
+            opened = self._open_or_check(roster, poll)
+            if (self._store / sole_copy.NOTICE_FILE).exists():
+                with _inspecting(opened.environment) as environment:
+                    sole_copy.take_notice(environment, roster, poll)
+                return self._open()
+            return opened
         except OSError as error:
             raise as_store_error(error, self._store) from error
 

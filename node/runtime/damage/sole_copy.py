@@ -3,30 +3,39 @@
 A group cannot just skip a lost entry: later acks would settle other messages. So it is rolled back to that entry, as
 in a recovery, and then takes the messages of the later entries again. All this is done in a copy. The damaged store
 goes into a quarantine that nothing deletes.
+
+On a node of several processes, each group has its only voter in one of them. A damaged replica that does not vote is
+emptied, and the voter fills it again.
 """
 
 import logging
 import shlex
 import shutil
 import zlib
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import islice
 from pathlib import Path
 
+from cluster.membership.placement import first_configuration_of
+from cluster.raft import membership
 from cluster.recovery.participant import recovery_epoch
 from cluster.replication import checkpoint, rollback, version
 from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT, Origins
 from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import ApplyContext
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, Entry, EntryKind, HardState
+from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind, HardState
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import NEWEST
 from node.control.recovery import repairs, repeatable_commands
+from node.runtime.processes.directories import siblings_of
 from node.storage import fsync
 from node.storage.bit_flips import Poll
+from node.storage.cluster_records import ClusterRecords
 from node.storage.environment import Environment
 from node.storage.errors import (
     CorruptRow,
@@ -41,7 +50,7 @@ from node.storage.lmdb.decoder import END_KEY
 from node.storage.lmdb.row_checks import has_entries
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantine
-from node.storage.rebuild import RebuildCancelled
+from node.storage.rebuild import RebuildCancelled, empty_replica
 from node.storage.remains import Hole, RemainingLog, copy_remains
 from node.storage.roster_file import ROSTER_FILE
 
@@ -52,6 +61,10 @@ NAMED_QUEUES_MAX = 10
 LOSS_FILE = "loss.txt"
 CONSENT_PREFIX = "accept-loss-"
 """An operator makes this file in the store. Its name ends with a checksum of the loss, so it accepts no other."""
+NOTICE_FILE = "rollback"
+"""In a store: a group of another process may go back, which the groups of this one must know before they serve."""
+LOST_RECORDS_MAX = 1 << 32
+"""The mark skips so many records, because other processes remember the mark of the damaged store."""
 
 
 class LossNotAccepted(StoreError):
@@ -72,15 +85,25 @@ class _Remains:
     has_holes: bool
 
     @property
+    def may_vote(self) -> bool:
+        """False for the empty replica that stays when a shard has moved to another process."""
+        return not self.log.initial_state()[0].recovering
+
+    @property
+    def is_damaged(self) -> bool:
+        return self.is_cut or self.has_holes
+
+    @property
     def loss(self) -> str:
         if not self.has_checkpoint:
             return "all messages"
         since = f" since {datetime.fromtimestamp(self.ts // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}" if self.ts else ""
         if self.group == METADATA_GROUP:
-            return f"the changes of definitions and users{since}" if self.is_cut else ""
-        return (
-            "messages of any age" if self.has_holes else f"messages confirmed{since}" if self.is_cut else ""
-        )
+            moved = "with the messages of queues that have moved meanwhile"
+            return f"the changes of definitions and users{since}, {moved}" if self.is_cut else ""
+        if self.has_holes:
+            return "messages of any age"
+        return f"messages confirmed or moved there{since}" if self.is_cut else ""
 
 
 def check_replayable(environment: Environment, poll: Poll) -> None:
@@ -103,8 +126,6 @@ def keep_remains(
     poll: Poll,
 ) -> None:
     """Replace the store. Raises LossNotAccepted, DamagedStore if too little remains, or another StoreError."""
-    if len(roster.members) > 1:
-        raise DamagedStore(f"{damage}, and the other processes of this node depend on that") from damage
     copy = store.with_name(f"{store.name}.rebuilding")
     try:
         holes = copy_remains(store, copy, segment_bytes, poll)
@@ -114,11 +135,15 @@ def keep_remains(
             _require_no_peers(store, damage, groups[METADATA_GROUP], roster)
             for each in groups:
                 each.is_cut |= not is_whole
-            if any(each.loss for each in groups):
-                _require_consent(store, damage, groups)
-            for each in groups:
-                _rewrite(each, roster, poll, is_told=any(other.is_cut for other in groups))
-            environment.close_and_drop_journal(environment.mark)
+            own, refilled = _divide(groups, roster, ClusterRecords(environment).node)
+            if any(each.loss for each in own):
+                _require_consent(store, damage, own, groups[METADATA_GROUP])
+            is_told = any(each.is_cut for each in own) or (store / NOTICE_FILE).exists()
+            for each in own:
+                _rewrite(each, roster, poll, is_told=is_told)
+            for group in refilled:
+                empty_replica(environment, group, first_configuration_of(roster, group))
+            environment.close_and_drop_journal(environment.mark + LOST_RECORDS_MAX)
         LmdbStore(open_copy(copy)).environment.close()
         fsync.rename(copy, _replacement_path(store))
     except (ReadError, RebuildCancelled, OSError, MemoryError):
@@ -133,6 +158,16 @@ def keep_remains(
     finally:
         shutil.rmtree(copy, ignore_errors=True)
     finish_replacement(store)
+
+
+def take_notice(environment: Environment, roster: Roster, poll: Poll) -> None:
+    """Do what `NOTICE_FILE` asks for, in a store whose journal is flushed. Raises StoreError, OSError."""
+    check_replayable(environment, poll)
+    node = ClusterRecords(environment).node
+    for group in environment.groups():
+        if _is_only_voter(remains := _survey(environment, group, (), poll), node):
+            _rewrite(remains, roster, poll, is_told=True)
+    fsync.remove(environment.path / NOTICE_FILE)
 
 
 def finish_replacement(store: Path) -> None:
@@ -198,14 +233,59 @@ def _require_no_peers(store: Path, damage: StoreError, metadata: _Remains, assum
         ) from damage
 
 
-def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains]) -> None:
-    if not groups[METADATA_GROUP].has_checkpoint:
+def _divide(groups: list[_Remains], roster: Roster, node: int) -> tuple[list[_Remains], list[int]]:
+    """The groups that this process decides alone, and the damaged ones that another process decides.
+
+    A log that is cut may lack a change of its members, so the roster must agree with it.
+    """
+    if len(roster.members) == 1:
+        return groups, []
+    own, refilled = [], []
+    for each in groups:
+        is_placed_here = node in roster.placements[each.group].voters
+        configuration = _configuration_of(each)
+        has_learners = configuration.learners or each.group == METADATA_GROUP
+        if _is_only_voter(each, node) and not (each.is_cut and (has_learners or not is_placed_here)):
+            own.append(each)
+        elif not each.is_damaged:
+            continue
+        elif is_placed_here or (each.may_vote and membership.is_voter(configuration, node)):
+            what = (
+                "the definitions" if each.group == METADATA_GROUP else f"shard {each.group}, which is moving,"
+            )
+            raise DamagedStore(f"{what} cannot go back without the other processes")
+        else:
+            refilled.append(each.group)
+    return own, refilled
+
+
+def _is_only_voter(remains: _Remains, node: int) -> bool:
+    configuration = _configuration_of(remains)
+    return remains.may_vote and configuration.voters == (node,) and not configuration.outgoing
+
+
+def _configuration_of(remains: _Remains) -> Configuration:
+    log = remains.log
+    configuration = (meta := log.snapshot_meta()).configuration
+    for entry in filter(None, map(log.intact, log.indexes_after(meta.index))):
+        if entry.kind == EntryKind.MEMBERSHIP:
+            with suppress(membership.MembershipRefused):
+                configuration = membership.apply_change(configuration, membership.decode_change(entry.data))
+    return configuration
+
+
+def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains], metadata: _Remains) -> None:
+    """The refusal stops all processes of the node, so each finds its notice before this one serves again."""
+    if metadata in groups and not metadata.has_checkpoint:
         raise DamagedStore("the checkpoint of the definitions is lost")
-    queues = _queues_by_group(groups[METADATA_GROUP].log)
+    queues = _queues_by_group(metadata.log) if metadata.has_checkpoint else {}
     report = "".join([f"{line}\n" for line in _describe(groups, queues, None)]).encode(errors="replace")
     loss = "; ".join(_describe(groups, queues, NAMED_QUEUES_MAX))
     consent = store.absolute() / f"{CONSENT_PREFIX}{zlib.crc32(report):08x}"
     if not consent.exists():
+        for other in [each / store.name for each in siblings_of(store.parent)]:
+            if other.exists() and any(each.is_cut for each in groups):
+                fsync.write(other / NOTICE_FILE, b"")
         fsync.write(store / LOSS_FILE, report)
         raise LossNotAccepted(
             f"{damage}; no other node has a copy, and going on may lose {loss} (see {store / LOSS_FILE}): "
@@ -242,18 +322,24 @@ def _queues_by_group(log: RemainingLog) -> dict[int, list[str]]:
             machine.apply(context, entry.data, BATCH_HEADER.size)
     queues: dict[int, list[str]] = {}
     for queue in machine.topology.queues():
-        queues.setdefault(queue.group, []).append(f"queue {queue.name!r} of {queue.vhost!r}")
+        move = machine.moves.active.get(queue.uid)  # its target may have taken over
+        for group in [queue.group] if move is None else {queue.group, move.target}:
+            queues.setdefault(group, []).append(f"queue {queue.name!r} of {queue.vhost!r}")
     return queues
 
 
 def _rewrite(remains: _Remains, roster: Roster, poll: Poll, *, is_told: bool) -> None:
-    """`is_told`: some group goes back, which all must know. No new entry lies above the one that it is made of."""
+    """`is_told`: some group goes back, which all must know."""
     log, index = remains.log, remains.index
     hard_state, _ = log.initial_state()
     term = max(hard_state.term, remains.term) + 1
-    for kind, ts, data in _entries_after_gap(remains, roster, term) if is_told else ():
+    entries = _entries_after_gap(remains, roster, term) if is_told else iter(())
+    # The new entries begin with one for each member. Reading so far ahead, none replaces an entry that is unread.
+    waiting = deque(islice(entries, len(roster.members)))
+    while waiting:
         poll()
-        log.replace(Entry(index := index + 1, term, kind, ts, data))
+        log.replace(Entry(index := index + 1, term, *waiting.popleft()))
+        waiting.extend(islice(entries, 1))
     log.end_at(index, HardState(term, 0, index), keeps_checkpoint=remains.has_checkpoint)
 
 
@@ -263,8 +349,9 @@ def _entries_after_gap(remains: _Remains, roster: Roster, term: int) -> Iterator
     # A group ignores a lower epoch than its last, and the flags of an earlier recovery outweigh any term.
     epoch_min = (_last_epoch(remains, rollback.ORIGIN) | rollback.DATA_LOSS_FLAG) + 1
     epoch = max(recovery_epoch(roster, term), epoch_min) | (rollback.DATA_LOSS_FLAG if remains.is_cut else 0)
-    later, [node] = log.indexes_after(remains.index + 1), roster.members
-    yield EntryKind.ORIGIN_GONE, ts, ORIGIN_GONE_LAYOUT.pack(node, _last_epoch(remains, node))
+    later = log.indexes_after(remains.index + 1)
+    for node in roster.members:
+        yield EntryKind.ORIGIN_GONE, ts, ORIGIN_GONE_LAYOUT.pack(node, _last_epoch(remains, node))
     for entry in filter(None, map(log.intact, later)):
         ts = entry.ts
         if entry.kind in (EntryKind.VERSION, EntryKind.ROSTER, EntryKind.MEMBERSHIP):

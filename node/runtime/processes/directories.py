@@ -32,6 +32,13 @@ def stored_processes(data: Path) -> list[int]:
     return sorted([int(found[1]) for found in map(_DIRECTORY_PATTERN.fullmatch, names) if found])
 
 
+def siblings_of(directory: Path) -> list[Path]:
+    """The directories of the other processes of its node."""
+    data = directory.parent if _DIRECTORY_PATTERN.fullmatch(directory.name) else directory
+    every = [directory_of(data, process) for process in (1, *stored_processes(data))]
+    return [each for each in every if each != directory]
+
+
 def is_member(directory: Path) -> bool:
     """Whether the process of a directory belongs to a cluster, for all that it knows."""
     stored = read_roster(directory)
