@@ -185,10 +185,8 @@ def correct_journal(store: Path, seed: bytes, flushed: int, poll: Poll) -> None:
         stamped, written = _whole_blocks(file), []
         with suppress(ValueError):  # the replay reports it
             written = stamps.written([stamped], flushed, is_lenient=True)
-        data, searches_left = (
-            memoryview(bytearray(blocks.strip_stamps(stamped) if written else b"")),
-            SEARCHES_MAX,
-        )
+        data = memoryview(bytearray(blocks.strip_stamps(stamped) if written else b""))
+        searches_left = SEARCHES_MAX
         for offset in [part.offset for part in written if part.is_complete]:
             rest, bits = data[offset // BLOCK_BYTES * DATA_BYTES :], []
             for bit in islice(_search_record(rest, seed, poll), searches_left):

@@ -4,7 +4,7 @@ A group cannot just skip a lost entry: later acks would settle other messages. S
 in a recovery, and then takes the messages of the later entries again. All this is done in a copy. The damaged store
 goes into a quarantine that nothing deletes.
 
-On a node of several processes, each group has its only voter in one of them. A damaged replica that does not vote is
+On a node of several processes, each group has its only voter in one of them. A replica that does not vote is
 emptied, and the voter fills it again.
 """
 
@@ -88,10 +88,6 @@ class _Remains:
     def may_vote(self) -> bool:
         """False for the empty replica that stays when a shard has moved to another process."""
         return not self.log.initial_state()[0].recovering
-
-    @property
-    def is_damaged(self) -> bool:
-        return self.is_cut or self.has_holes
 
     @property
     def loss(self) -> str:
@@ -234,7 +230,7 @@ def _require_no_peers(store: Path, damage: StoreError, metadata: _Remains, assum
 
 
 def _divide(groups: list[_Remains], roster: Roster, node: int) -> tuple[list[_Remains], list[int]]:
-    """The groups that this process decides alone, and the damaged ones that another process decides.
+    """The groups that this process decides alone, and those that another process decides.
 
     A log that is cut may lack a change of its members, so the roster must agree with it.
     """
@@ -243,19 +239,16 @@ def _divide(groups: list[_Remains], roster: Roster, node: int) -> tuple[list[_Re
     own, refilled = [], []
     for each in groups:
         is_placed_here = node in roster.placements[each.group].voters
-        configuration = _configuration_of(each)
-        has_learners = configuration.learners or each.group == METADATA_GROUP
-        if _is_only_voter(each, node) and not (each.is_cut and (has_learners or not is_placed_here)):
-            own.append(each)
-        elif not each.is_damaged:
-            continue
-        elif is_placed_here or (each.may_vote and membership.is_voter(configuration, node)):
-            what = (
-                "the definitions" if each.group == METADATA_GROUP else f"shard {each.group}, which is moving,"
-            )
-            raise DamagedStore(f"{what} cannot go back without the other processes")
-        else:
+        configuration, is_empty = _configuration_of(each), not (each.index or each.is_cut)
+        has_vote = each.may_vote and not is_empty and membership.is_voter(configuration, node)
+        may_go_back = is_placed_here and not configuration.learners and each.group != METADATA_GROUP
+        if not (is_placed_here or has_vote):
             refilled.append(each.group)
+        elif _is_only_voter(each, node) and (may_go_back or not each.is_cut):
+            own.append(each)
+        elif each.loss:
+            what = "the definitions" if each.group == METADATA_GROUP else f"the moving shard {each.group}"
+            raise DamagedStore(f"{what} cannot go back without the other processes")
     return own, refilled
 
 
