@@ -16,6 +16,7 @@ from cluster.replication.checkpoint import ROSTER_ROW
 from cluster.replication.origin import BATCH_HEADER, Origins
 from cluster.types import METADATA_GROUP, Entry, EntryKind, HardState, SnapshotMeta
 from node.broker.metadata import changes
+from node.broker.metadata.mqtt.changes import join_mqtt
 from node.broker.metadata.records import MoveReason
 from node.broker.version import NEWEST
 from node.runtime.damage.sole_copy import LossNotAccepted
@@ -78,6 +79,17 @@ def test_named_loss_has_a_queue_that_is_moving_into_the_shard(tmp_path: Path, is
     )
     named = "queue 'jobs'" if is_moving else "no known queue"
     with pytest.raises(LossNotAccepted, match=f"confirmed or moved there in shard 1, with {named}"):
+        opener_of(store).open(ALONE)
+
+
+def test_named_loss_has_the_state_of_mqtt_once_that_is_used(tmp_path: Path) -> None:
+    batch = BATCH_HEADER.pack(1, 1, 1) + b"".join(join_mqtt(1, 1))
+    store = damaged_store(
+        tmp_path,
+        append(METADATA_GROUP, EntryKind.VERSION, version.encode(NEWEST)),
+        append(METADATA_GROUP, EntryKind.BATCH, batch, 2),
+    )
+    with pytest.raises(LossNotAccepted, match="in shard 1, with its MQTT sessions and retained messages"):
         opener_of(store).open(ALONE)
 
 

@@ -300,7 +300,7 @@ def _describe(
 
 
 def _queues_by_group(log: RemainingLog) -> dict[int, list[str]]:
-    """Replays the metadata as far as that tells the names of its durable queues."""
+    """Replays the metadata as far as that tells the names of its durable queues, and the shards of MQTT."""
     machine, meta = MetadataMachine(0), log.snapshot_meta()
     machine.version = version.effective_version(
         METADATA_GROUP, max(meta.machine_version, version.FIRST), NEWEST
@@ -313,7 +313,8 @@ def _queues_by_group(log: RemainingLog) -> dict[int, list[str]]:
         elif entry.kind == EntryKind.BATCH:
             context = ApplyContext(entry.index, entry.ts, BATCH_HEADER.unpack_from(entry.data)[0])
             machine.apply(context, entry.data, BATCH_HEADER.size)
-    queues: dict[int, list[str]] = {}
+    homes = range(1, machine.subscribers.shard_count + 1)
+    queues = {group: ["its MQTT sessions and retained messages"] for group in homes}
     for queue in machine.topology.queues():
         move = machine.moves.active.get(queue.uid)  # its target may have taken over
         for group in [queue.group] if move is None else {queue.group, move.target}:
