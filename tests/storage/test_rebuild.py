@@ -211,7 +211,7 @@ def kill_in(step: str, store: Path) -> None:
     frozen.rename(store.parent)
 
 
-@pytest.mark.parametrize("step", ["_chunks", "_verify", "_empty"])
+@pytest.mark.parametrize("step", ["_chunks", "_verify", "empty_replica"])
 def test_killed_rebuild_begins_again(store: Path, step: str) -> None:
     """Else one power cut would empty all nodes that rebuild."""
     rebuild.request(quarantine(store, "c"), CorruptRow(2, None, "row"))
