@@ -11,7 +11,7 @@ from node.control.memory_survey import Survey
 from node.management.alarms.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
 from node.management.view.node import NodeView
-from node.sizes import Holder
+from node.sizes import Holder, Sizes
 from node.system import memory
 from node.system.cooperative import TIME_SLICE_S, yield_to_loop
 
@@ -144,6 +144,9 @@ class MemoryStatus(NamedTuple):
             if each.bytes * LISTED_SIZE_RATIO_MAX >= self.holders[0].bytes
         ]
 
+    def alarm(self, shortage: str) -> Finding:
+        return Finding(f"{shortage}; most is held by " + self.holders_text() + ";", self.advice())
+
     def holders_text(self) -> Text:
         """It follows "most is held by"."""
         rest = (
@@ -238,7 +241,7 @@ class MemoryHolders:
         if self.last is None:
             problem = f"{shortage}; the node is still counting what holds it, see `warren status`;"
             return Finding(problem, GENERAL_ADVICE)
-        return Finding(f"{shortage}; most is held by " + self.last.holders_text() + ";", self.last.advice())
+        return self.last.alarm(shortage)
 
     def recent(self) -> Text:
         """What holds most, by the last survey."""
@@ -271,32 +274,47 @@ class MemoryHolders:
             memory.usage().resident,
             memory.free_object_bytes(),
         )  # before the survey adds its own
-        survey = Survey(self._root, view.clients.sessions())
-        sizes = survey.sizes
-        sizes.add(Holder.OUTPUT, view.clients.unread_bytes)  # the event loop has it
-        sizes.measure(Holder.QUEUES, *view.queues.values())  # no sample may leave one out
+        survey = begin_survey(view, self._root)
         yield from survey.steps()
         self._surveyed_at_s = time.monotonic()
-        self.last = MemoryStatus(
-            process=view.node_name,
+        self.last = summarize(
+            view,
+            survey.sizes,
             used_bytes=used_bytes,
             program_bytes=self._program_bytes,
             freed_bytes=freed_bytes,
-            unexplained_bytes=max(
-                used_bytes - self._program_bytes - freed_bytes - sizes.by_holder.total(), 0
-            ),
-            holders=[
-                self._holder_usage(holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
-                for holder, size_bytes in sizes.by_holder.most_common()
-                if size_bytes
-            ],
         )
 
-    def _holder_usage(self, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> HolderUsage:
-        name, advice = LABELS_AND_ADVICE[holder]
-        if (record := self._view.metadata.topology.queue_by_uid(uid)) is None:
-            return HolderUsage(holder, name, size_bytes, advice)
-        return HolderUsage(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
+
+def begin_survey(view: NodeView, root: object) -> Survey:
+    survey = Survey(root, view.clients.sessions())
+    survey.sizes.add(Holder.OUTPUT, view.clients.unread_bytes)  # the event loop has it
+    survey.sizes.measure(Holder.QUEUES, *view.queues.values())  # no sample may leave one out
+    return survey
+
+
+def summarize(
+    view: NodeView, sizes: Sizes, *, used_bytes: int, program_bytes: int, freed_bytes: int
+) -> MemoryStatus:
+    return MemoryStatus(
+        process=view.node_name,
+        used_bytes=used_bytes,
+        program_bytes=program_bytes,
+        freed_bytes=freed_bytes,
+        unexplained_bytes=max(used_bytes - program_bytes - freed_bytes - sizes.by_holder.total(), 0),
+        holders=[
+            _holder_usage(view, holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
+            for holder, size_bytes in sizes.by_holder.most_common()
+            if size_bytes
+        ],
+    )
+
+
+def _holder_usage(view: NodeView, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> HolderUsage:
+    name, advice = LABELS_AND_ADVICE[holder]
+    if (record := view.metadata.topology.queue_by_uid(uid)) is None:
+        return HolderUsage(holder, name, size_bytes, advice)
+    return HolderUsage(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
 
 
 def without_other_vhosts(rows: Iterable[dict[str, Any]], vhosts: Container[str]) -> list[dict[str, Any]]:
