@@ -95,7 +95,6 @@ HOLDER_BY_MODULE: Final = {
     "node.session.publishing.receipt": Holder.PUBLISHING,
     "node.session.publishing.route_cache": Holder.ROUTES,
     "node.session.publishing.router": Holder.ROUTES,
-    "node.session.publishing.topic_routes": Holder.SUBSCRIBERS,
     "node.session.tracing": Holder.TIMELINES,
     "node.storage": Holder.LOG,
 }

@@ -7,14 +7,17 @@ from typing import Any
 
 import pytest
 
+from node.broker.queues.mqtt.retained import RetainedMessage, RetainedStore
 from node.broker.queues.part import ShardPart
 from node.control import memory_survey
 from node.control.memory_survey import CONNECTIONS_SAMPLE, SAMPLE_MAX, Survey
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.stomp.session.destinations import resolve
+from node.session.publishing.route_cache import PlanCache
 from node.sizes import HOLDER_BY_MODULE, Holder
 from tests.counting import counted
 from tests.links.pair import Broker, Network
+from tests.node.parts import context_of
 from tests.sim.checks.history import Violation
 from tests.sim.checks.memory import Scale, check_memory
 
@@ -138,3 +141,16 @@ def test_cache_that_sampled_connections_share_is_counted_once_and_not_as_theirs(
     after = sizes()
     assert after[Holder.CONNECTIONS] == before[Holder.CONNECTIONS]
     assert 100_000 < after[Holder.OTHER] - before[Holder.OTHER] < 500_000
+
+
+def test_retained_messages_and_cached_topics_are_not_counted_as_sessions(broker: Broker) -> None:
+    retained, topics = RetainedStore(), context_of(broker.core).router.topics
+
+    def sessions_bytes() -> int:
+        return Survey([retained, topics]).finish().by_holder[Holder.SUBSCRIBERS]
+
+    before_bytes = sessions_bytes()
+    for number in range(100):
+        retained.put(1, f"t/{number}", RetainedMessage(b"m", 0))
+        topics.watch("/", f"t/{number}", PlanCache("/", None), number)
+    assert sessions_bytes() == before_bytes

@@ -5,6 +5,7 @@ only the cached plans of the topics that the filter matches, and publishers to o
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from sys import getsizeof
 from typing import Any, Final
 
 from cluster.types import transient_group_of
@@ -15,6 +16,7 @@ from node.broker.topics.subscriptions import Subscription
 from node.broker.topics.topic_tree import TopicTree
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import Inbox, PlanCache
+from node.sizes import Holder, SelfSizing, Sizes
 
 TOPIC_EXCHANGE: Final = "amq.topic"
 WATCHED_PLANS_MAX: Final = 65_536
@@ -31,7 +33,7 @@ Filters = dict[str, FilterTrie[int, None]]
 """The filters of another node's clean sessions, by vhost."""
 
 
-class TopicRoutes:
+class TopicRoutes(SelfSizing):
     """Finds the subscribers of a topic, and keeps cached plans up to date.
 
     Args:
@@ -70,6 +72,11 @@ class TopicRoutes:
         self._watched_count = self._wasted_scan_steps = 0
         self._has_ever_changed = False
         self.version = 0
+
+    def count_memory(self, sizes: Sizes) -> None:
+        sizes.add(Holder.ROUTES, getsizeof(self))
+        sizes.measure(Holder.SUBSCRIBERS, self.local, self.remote)
+        sizes.measure(Holder.ROUTES, self._watched, self._match_cache)
 
     # Routing
 

@@ -8,7 +8,7 @@ import xxhash
 
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.topics.topic_tree import TopicTree
-from node.sizes import Holder, SelfSizing, Sizes, shallow_bytes
+from node.sizes import CountedByOwner, Holder, SelfSizing, Sizes, shallow_bytes
 
 TopicKey = tuple[int, str]
 """The uid of a vhost, and a topic name."""
@@ -22,7 +22,7 @@ class RetainedMessage(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class RetainedTopics:
+class RetainedTopics(CountedByOwner):
     """The retained messages of one vhost. `size_bytes` counts their records and topic names."""
 
     tree: TopicTree[RetainedMessage] = field(default_factory=TopicTree)
