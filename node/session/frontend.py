@@ -343,6 +343,7 @@ class Frontend:
         context.memory.set_headroom(own, of_peers)
         context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
         context.pressure.resize(min(options.node_bytes_max, own.budget_bytes))
+        context.pressure.follow_rooms([room.free_bytes for room in (own, *of_peers)])
         context.input_budget.set_headroom(input_bytes)
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:

@@ -85,6 +85,17 @@ def test_memory_alarm_bounds_new_connections(broker: Broker) -> None:
     assert broker.attempt().outcome is DONE
 
 
+def test_small_messages_of_new_connections_count_by_their_memory_when_no_room_is_left(
+    broker: Broker, monkeypatch
+) -> None:
+    monkeypatch.setattr(backpressure, "NEWCOMER_BYTES_MAX", 3 * backpressure.MESSAGE_COST_BYTES)
+    broker.subscriber()
+    set_alarm(broker, Health.LOW_ON_DISK)  # it lets persistent sessions begin
+    late = [broker.client() for _ in range(5)]
+    set_alarm(broker, Health.LOW_ON_MEMORY)
+    assert [each.publish(body=b"m") for each in late] == [DONE] * 3 + [REFUSED] * 2
+
+
 @pytest.mark.parametrize("cause", ["alarm", "quota"])
 def test_publisher_cannot_get_around_a_block_by_connecting_again(
     broker: Broker, sees, monkeypatch, cause: str

@@ -11,7 +11,8 @@ storage quota blocks its own publishers in the same way.
 
 A client shows that it publishes only by a message, so what the node has read by then passes. Clients that connect anew
 for each message would never be blocked. So those that have connected during a block share a bounded allowance, and
-beyond it their messages are refused.
+beyond it their messages are refused. A small message can take far more memory than it has bytes. So while some node has
+no room left, each counts as what it can take.
 
 A client that publishes by credit gets no more of it. If it also consumes, it is read on while it uses up the rest,
 because its acks may end the block. That takes from the first half of the same allowance.
@@ -32,6 +33,8 @@ from node.session.interfaces import HTTP_API
 
 NEWCOMER_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
+MESSAGE_COST_BYTES: Final = 2 << 10
+"""About the most that a message takes in a node: as a retained one, or in queues that need no admission."""
 
 
 @dataclass(slots=True)
@@ -61,6 +64,7 @@ class BackPressure:
         "_connection_bytes_max",
         "_gate",
         "_is_full",
+        "_message_cost_bytes",
         "full_vhosts",
         "on_room",
         "pending_bytes",
@@ -77,6 +81,7 @@ class BackPressure:
         self._gate = gate
         self.on_room: Callable[[], None] | None = None
         self._is_full = False
+        self._message_cost_bytes = 0  # for the allowance, beside its size
         self.shortage: str | None = None
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
@@ -102,7 +107,7 @@ class BackPressure:
                     ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
                 )
                 return False
-            block.newcomer_bytes += size_bytes
+            block.newcomer_bytes += size_bytes and size_bytes + published * self._message_cost_bytes
         if published:
             session.has_published = True
             if session.throttle is not None:
@@ -169,6 +174,11 @@ class BackPressure:
             self._resume_all()
         if self.on_room is not None:
             self.on_room()
+
+    def follow_rooms(self, free_bytes_by_node: Collection[int]) -> None:
+        """Each node has an allowance, and any node may have to keep the messages of all."""
+        is_exhausted = min(free_bytes_by_node) <= 0
+        self._message_cost_bytes = MESSAGE_COST_BYTES * len(free_bytes_by_node) * is_exhausted
 
     def _resume_all(self) -> None:
         self._is_full = False
