@@ -15,6 +15,7 @@ from cluster.multiraft.host import Host
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.multiraft.transients import Transients
 from cluster.repair.snapshot_senders import SnapshotSenders
+from cluster.replication.envelope import Health
 from cluster.replication.group import Group, Handle
 from cluster.roster import Roster
 from node.core import NodeCore
@@ -87,6 +88,12 @@ def membership_of(core: NodeCore) -> MembershipManager:
 
 def health_of(core: NodeCore) -> HealthMonitor:
     return core.host.health
+
+
+def set_shortage(core: NodeCore, shortage: Health, *, is_low: bool) -> None:
+    """Begin or end one shortage, and leave the others."""
+    health = health_of(core)
+    health.set_shortage(health.shortage | shortage if is_low else health.shortage & ~shortage)
 
 
 def backups_of(core: NodeCore) -> BackupManager:

@@ -91,6 +91,7 @@ MUTANTS = {
         *tracing.MUTANTS,
         *memory.SWARM_MUTANTS,
     ],
+    **{f"greedy-{greed}": planted for greed, planted in memory.LIMIT_MUTANTS.items()},
     "limits": delivery_limits.MUTANTS,
     "unique": unique.MUTANTS,
     "window": dedup.MUTANTS,
@@ -158,6 +159,10 @@ def _failure_with(*features: str) -> Callable[[int], str]:
     return lambda seed: swarm.staged(seed, set(features)).execute().failure
 
 
+def _failure_of_greed(greed: str) -> Callable[[int], str]:
+    return lambda seed: workloads.memory(seed, greeds=[greed]).execute().failure
+
+
 def _relay_failure(seed: int) -> str:
     """Gateways that get far, although their frames are lost or late."""
     run = workloads.fixed(seed, nodes=4)
@@ -199,6 +204,7 @@ RUNS = {
     },
     "republishing": _failure_of("republishing"),
     "damage": _failure_of("damage"),
+    **{f"greedy-{greed}": _failure_of_greed(greed) for greed in memory.LIMIT_MUTANTS},
     "relay": _relay_failure,
     "backup": _failure_of("backups"),
     "rollback": lambda seed: disasters.tell(disasters.Rollback, seed).failure,

@@ -96,6 +96,7 @@ class Run:
         sources: the queues of dead letters that any consumer may use.
         undrained: the queues that their part empties itself.
         drains_everywhere: in the end each queue has a consumer on each node, and not just one.
+        may_lack_memory: the nodes have a small limit, so the memory guard may refuse clients.
     """
 
     OLD_VERSIONS = (FIRST, *[each for each in Behaviour if each < NEWEST])
@@ -146,6 +147,7 @@ class Run:
         self.sources: list[str] = []
         self.undrained: set[str] = set()
         self.drains_everywhere = True
+        self.may_lack_memory = False
         self.takeovers = Takeovers()
         self.replies: dict[str, str] = {}  # exclusive queues in use, by owner
         self.actors: list[Actor] = []
@@ -231,6 +233,9 @@ class Run:
     def service_ms_max(self) -> int:
         """Within this time, a quorum in good health must serve."""
         return ELECTIONS_MAX * 2 * self.limits.election_ticks * 50 + self.limits.silent_ms_max + 5_000
+
+    def expects_refusal(self, text: str) -> bool:
+        return self.may_lack_memory and "low on memory" in text
 
     def stays(self, node: int) -> bool:
         return node in self.model.roster.ids(State.ACTIVE)

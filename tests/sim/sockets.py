@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from node.connection.lifecycle import ENDING_STATES
-from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
+from node.session.flow_control import output_budget
 from node.session.interfaces import NETWORK
 
 if TYPE_CHECKING:
@@ -68,6 +68,11 @@ class SimSocket(ABC):
         return self.cluster.world.machines[self.node].paused
 
     @property
+    def is_held_up(self) -> bool:
+        """Whether its node does not read what it sends now."""
+        return self._paused is not None or self.is_paused
+
+    @property
     def is_ending(self) -> bool:
         """Whether its node has begun to close it. The client is told only after its messages are requeued."""
         core = self.cluster.cores.get(self.node)
@@ -93,7 +98,7 @@ class SimSocket(ABC):
         sim = self.cluster.world.machines[self.node]
         if self.is_open and sim.process is not None and sim.boot == self.boot:
             self.cluster.cores[self.node].frontend.unread(
-                self.conn, 0 if is_writable else UNREAD_BYTES_MAX + 1
+                self.conn, 0 if is_writable else output_budget.UNREAD_BYTES_MAX + 1
             )
             self.cluster.world.wake(sim)
 
@@ -109,7 +114,7 @@ class SimSocket(ABC):
         self.cluster.world.after(1, self._close)
 
     def _close(self) -> None:
-        if self.is_open and (self._paused is not None or self.is_paused):
+        if self.is_open and self.is_held_up:
             self.cluster.world.after(10, self._close)
         elif self.is_open:
             self.ended()

@@ -31,6 +31,7 @@ from tests.sim.links.hops import (
     StreamShovel,
 )
 from tests.sim.links.part import Links
+from tests.sim.memory.part import SmallMemory
 from tests.sim.moves import BusyMoves, Moves, Tour
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing, Policies, RollingUpgrade
@@ -153,6 +154,7 @@ FEATURES: dict[str, Row] = {
     "full disks": Row(0.15, "full disk"),
     "slow nodes": Row(0.15, "slow nodes"),
     "cold disks": Row(0.25, "cold reads"),
+    "small memory": Row(0.1, "memory alarms ended by their remedy"),
     "lasting faults": Row(0.12, "lasting faults"),
     # The rest counts for no pair. Most are traits of `Run`.
     "links": Row(0.27),  # without it no chain is drawn, since a second cluster is costly
@@ -185,7 +187,7 @@ NOT_ON_TOUR = {
     *SMALL_PARTS,
     *CHAINS,
     *OCCASIONS,
-    *("MQTT", "wide fanouts", "streams", "links", "moves to clients", "calm"),
+    *("MQTT", "wide fanouts", "streams", "links", "moves to clients", "calm", "small memory"),
     *REPUBLISHING,
 }
 """They make way, so that a tour costs no more than another seed."""
@@ -198,7 +200,9 @@ def drawn(seed: int) -> set[str]:
     if seed % TOUR_EVERY in TOUR_RESTS:
         names = names - NOT_ON_TOUR | _draw_tour(seed)
     if "upgrade" in names:  # their parts need the newest release from the start
-        names -= {"AMQP 1.0 shovels", "stream protocol", "late commits", "unique jobs"}
+        names -= {"AMQP 1.0 shovels", "stream protocol", "late commits", "unique jobs", "small memory"}
+    if names & {"calm", "stream protocol"}:  # their checks let no client and no new name be refused
+        names -= {"small memory"}
     return names if "links" in names else names - CHAINS.keys()
 
 
@@ -223,6 +227,8 @@ def staged(seed: int, names: Set[str]) -> Run:
     if "delivery limits" in names:
         run.parts.append(DeliveryLimits(run, random.Random(f"delivery limits of {seed}")))
     run.parts += _of_operators(run, rng, names)
+    if "small memory" in names:
+        run.parts.append(SmallMemory(run, random.Random(f"memory of {seed}")))
     shift_ms = TOUR_SHIFT_MS if "tour" in names and not run.is_upgraded else 0
     run.parts.append(Play(run, ms=PLAY_MS * slowness - shift_ms, quiet_ms=quiet_ms + shift_ms))
     return run
@@ -310,7 +316,7 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
 def run_without_limits(seed: int) -> Report:
     """For the recorded seeds of other features, whose stories the newer ones would change."""
     return staged(
-        seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window", *REPUBLISHING}
+        seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window", "small memory", *REPUBLISHING}
     ).execute()
 
 

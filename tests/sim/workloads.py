@@ -4,7 +4,7 @@
 """
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.replay import Replays
 from tests.sim.links.hops import Shovel
 from tests.sim.links.part import Links
+from tests.sim.memory.part import SmallMemory
 from tests.sim.moves import Moves
 from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing
@@ -171,6 +172,15 @@ def damage(seed: int, mode: str = "safety") -> Run:
     return run
 
 
+def memory(seed: int, mode: str = "safety", *, greeds: Sequence[str] = ()) -> Run:
+    """Without `greeds`, the seed draws them."""
+    rng = random.Random(f"memory of {seed}")
+    run = Run(seed, mode, has_fixed_members=True, nodes=rng.choice((1, 3, 3, 4)), traits=set())
+    run.limits.fault_ms = rng.choice((200, 400, 800))
+    run.parts = [SmallMemory(run, rng, is_alone=True, greeds=greeds), Play(run, ms=1_500, quiet_ms=1_500)]
+    return run
+
+
 class Workload(NamedTuple):
     """`run` takes a seed, one of `modes`, and whether to keep the whole trace."""
 
@@ -201,6 +211,7 @@ WORKLOADS: dict[str, Workload] = {
     "republishing": _mix("workers publish their jobs again, through wait queues and links", republishing),
     "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),
     "damage": _mix("damage on several nodes at once, beside lost disks", damage),
+    "memory": _mix("greedy clients fill small nodes, and an operator follows the alarm", memory),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(
         "a standby follows, and is promoted; every tenth seed has a recovery or a rollback",

@@ -138,10 +138,10 @@ class Actor:
 class QueueCreator(Actor):
     """Declares a durable queue, and binds it to its exchange in `Run.bindings`."""
 
-    def __init__(self, run: "Run", queue: str, arguments: Table | None = None) -> None:
+    def __init__(self, run: "Run", queue: str, arguments: Table | None = None, *, exchange: str = "") -> None:
         super().__init__(run, f"founder-{queue}")
         self.queue, self.arguments = queue, arguments
-        self.exchange = run.bindings.get(queue)
+        self.exchange = exchange or run.bindings.get(queue)
         self.is_done = False
 
     def begin(self) -> None:

@@ -4,7 +4,7 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.replication.envelope import Health
-from tests.node.parts import groups_of, health_of, host_of, peers_of
+from tests.node.parts import groups_of, peers_of, set_shortage
 from tests.sim.disk import Copy
 from tests.sim.faults.budget import FaultBudget
 from tests.sim.faults.disks import DiskFaults
@@ -123,10 +123,10 @@ class Faults:
             self._later((1, 50, 400, 2_000, 6_000), lambda: self.world.resume(node))
 
     def low_on_disk(self, node: int) -> None:
-        host = host_of(self.run.cluster.cores[node])
+        core = self.run.cluster.cores[node]
         self.world.note(f"n{node}", "low on disk")
-        host.health.set_shortage(Health.LOW_ON_DISK)
-        self._later((50, 400), lambda: host.health.set_shortage(Health(0)))
+        set_shortage(core, Health.LOW_ON_DISK, is_low=True)
+        self._later((50, 400), lambda: set_shortage(core, Health.LOW_ON_DISK, is_low=False))
 
     def clock_jump(self, _: int) -> None:
         self.run.clocks.jump(self.rng.choice((-3_600_000, -500, 500, 7_000, 3_600_000)))
@@ -311,7 +311,7 @@ class Faults:
         """A node works again."""
         sim = self.world.nodes[node]
         sim.sync_ms, sim.sync_fails, sim.doom = (0, 5), False, None
-        health_of(self.run.cluster.cores[node]).set_shortage(Health(0))
+        set_shortage(self.run.cluster.cores[node], Health.LOW_ON_DISK, is_low=False)
         self.world.resume(node)
         self.start(node)
 
@@ -357,7 +357,7 @@ class BadTopology:
             # Slow, not dead: it may lead, and then its own share of the work sets the pace.
             world.nodes[node].sync_ms = (300, 1_500)
         elif self.kind == "low on disk":
-            health_of(run.cluster.cores[node]).set_shortage(Health.LOW_ON_DISK)
+            set_shortage(run.cluster.cores[node], Health.LOW_ON_DISK, is_low=True)
             self.served, self.blocked = [], list(world.nodes)
         elif self.kind in ("broken link", "one-way link"):
             other = rng.choice(others)

@@ -34,7 +34,7 @@ class Amqp10Actor(ProtocolActor):
         self.react()
         for error in [body.error for _, body, _ in frames if getattr(body, "error", None)]:
             is_by_fault = error.condition == "amqp:connection:forced" or "due to timeout" in error.description
-            require(is_by_fault, "refused", str(error))
+            require(is_by_fault or self.run.expects_refusal(error.description), "refused", str(error))
             self.socket.drop()
         if self.session.next_incoming_id == self.session.incoming_limit:
             self.session.flow()

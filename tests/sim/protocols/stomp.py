@@ -49,7 +49,8 @@ class StompActor(ProtocolActor):
                 self.is_connected = True
             else:
                 text = str(frame).lower()
-                require("forced" in text or "due to timeout" in text, "refused", text)
+                is_by_fault = "forced" in text or "due to timeout" in text
+                require(is_by_fault or self.run.expects_refusal(text), "refused", text)
                 self.socket.drop()
 
     def data_to_send(self) -> bytes:
