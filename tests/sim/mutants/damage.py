@@ -71,7 +71,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (rewrite_has_only_the_changed_rows, 12),
     (damaged_stores_wait_for_each_other, 3),
     (replicas_wait_for_each_others_entry, 10),
-    (start_gives_up_a_replica_for_any_entry, 2),
+    (start_gives_up_a_replica_for_any_entry, 10),
     (damaged_entry_gets_the_term_before_it, 1),
 ]
 """The mutants, each with a seed that once detected it."""
