@@ -49,6 +49,7 @@ COPY node/broker/queues/fanout/_loops.pyx node/broker/queues/fanout/
 COPY node/broker/queues/state/_parked.pyx node/broker/queues/state/
 COPY node/session/publishing/_sorter.pyx node/session/publishing/
 COPY node/storage/journal/_blocks.pyx node/storage/journal/_record.pyx node/storage/journal/_write_loop.pyx node/storage/journal/
+COPY node/system/_swap.pyx node/system/
 # Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
 # imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
 # Of websockets, a node imports only the sans-IO layer, and of ldap3 none of the servers' schemas.
@@ -57,7 +58,7 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
         node/broker/__init__.py node/broker/metadata/__init__.py node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/broker/metadata/_fields.c node/broker/queues/*/_*.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/broker/metadata/_fields.c node/broker/queues/*/_*.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c node/system/_swap.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
@@ -105,7 +106,7 @@ COPY node /opt/warren/src/node
 # Only what a strict umask has left unreadable is changed: a chmod copies the file into this layer.
 RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod a+rX {} + \
     && python -m compileall -q -j 0 /opt/warren/src \
-    && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
+    && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 
 # The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Warren's Python is
 # not on its PATH, where it would hide the packages that such a file installs.

@@ -123,7 +123,7 @@ class MemoryStatus(NamedTuple):
     """The result of a survey.
 
     Args:
-        used_bytes: resident, without the pages of files. The other numbers add up to it, unless they exceed it.
+        used_bytes: resident without the pages of files, or swapped. The others add up to it, unless they exceed it.
         program_bytes: what the process used before it opened its data.
         freed_bytes: what Python keeps for new objects.
         holders: the largest first.
@@ -270,10 +270,8 @@ class MemoryHolders:
 
     def _survey_steps(self) -> Iterator[None]:
         view = self._view
-        used_bytes, freed_bytes = (
-            memory.usage().resident,
-            memory.free_object_bytes(),
-        )  # before the survey adds its own
+        usage, freed_bytes = memory.usage(), memory.free_object_bytes()  # before the survey adds its own
+        used_bytes = usage.resident + usage.swapped
         survey = begin_survey(view, self._root)
         yield from survey.steps()
         self._surveyed_at_s = time.monotonic()

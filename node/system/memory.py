@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node.system.procfs import read_fields
+from node.system.swap import swapped_bytes
 
 TRIM_BYTES_MIN = 32 << 20
 """The peak from which trimming the heap is worth its 10 to 100 ms."""
@@ -73,11 +74,13 @@ class Usage(NamedTuple):
         resident: without the pages of files such as LMDB's, which the kernel can drop at any time.
         data: all private writable mappings, used or not. RLIMIT_DATA limits it.
         address_space: all mappings. RLIMIT_AS limits it.
+        swapped: the objects in the swap file. Neither `resident` nor `data` includes them.
     """
 
     resident: int
     data: int
     address_space: int
+    swapped: int = 0
 
 
 class Reusable(NamedTuple):
@@ -95,7 +98,7 @@ class Reusable(NamedTuple):
 
 def usage() -> Usage:
     size, resident, shared, _, _, data, _ = map(int, read_fields("/proc/self/statm"))
-    return Usage((resident - shared) * _PAGE_BYTES, data * _PAGE_BYTES, size * _PAGE_BYTES)
+    return Usage((resident - shared) * _PAGE_BYTES, data * _PAGE_BYTES, size * _PAGE_BYTES, swapped_bytes())
 
 
 def reclaim() -> Reusable:
@@ -186,12 +189,13 @@ class MemoryAlarm:
         # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
         mapped = used.address_space - used.data
         data, scattered = used.data - reusable.large_holes, reusable.objects + reusable.small_holes
+        gauge = partial(_Gauge, swapped=used.swapped)
         gauges = [
-            _Gauge(
+            gauge(
                 "that the node may use (memory_bytes_max)", self.limit_bytes, used.resident, reusable.objects
             ),
-            _Gauge("that RLIMIT_DATA allows", data_max, data, scattered),
-            _Gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
+            gauge("that RLIMIT_DATA allows", data_max, data, scattered),
+            gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
         ]
         gauges = [each for each in gauges if each.limit]
         self.free_bytes = max(
@@ -199,23 +203,35 @@ class MemoryAlarm:
         )
         self.input_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.taken for each in gauges]), 0)
         self.reserve_bytes = max(int(min([each.limit for each in gauges]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
-        for gauge in gauges:
-            if gauge.used_bytes > gauge.limit * share or gauge.taken > gauge.limit * SCATTERED_ALARM_SHARE:
-                return f"{gauge.taken >> 20} MiB of memory are in use, of the {gauge.limit >> 20} MiB {gauge.name}"
+        for each in gauges:
+            if each.used_bytes > each.limit * share or each.taken > each.limit * SCATTERED_ALARM_SHARE:
+                return each.describe()
         return None
 
 
 class _Gauge(NamedTuple):
-    """One limit, in bytes. `taken` is of no use to a large block, although `scattered` bytes of it are free."""
+    """One limit, in bytes. `taken` is of no use to a large block, although `scattered` bytes of it are free.
+
+    What is `swapped` counts too, so the alarm lasts until the whole state would fit. Free space in the file does not.
+    """
 
     name: str
     limit: int
     taken: int
     scattered: int
+    swapped: int
 
     @property
     def used_bytes(self) -> int:
-        return self.taken - min(self.scattered, int(self.limit * REUSABLE_SHARE))
+        return (
+            self.taken + self.swapped - min(self.scattered, int(self.limit * REUSABLE_SHARE) + self.swapped)
+        )
+
+    def describe(self) -> str:
+        text = f"{self.taken >> 20} MiB of memory are in use, of the {self.limit >> 20} MiB {self.name}"
+        if self.swapped >> 20:
+            text += f", and {self.swapped >> 20} MiB more are swapped out to its data directory"
+        return text
 
 
 def _hole_bytes() -> tuple[int, int]:

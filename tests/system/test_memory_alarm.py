@@ -28,8 +28,8 @@ class Process:
             clock=lambda: self.now_s,
         )
 
-    def poll(self, resident: int, data: int = 0, address_space: int = 0) -> str:
-        self.used = Usage(resident * MIB, data * MIB, address_space * MIB)
+    def poll(self, resident: int, data: int = 0, address_space: int = 0, *, swapped: int = 0) -> str:
+        self.used = Usage(resident * MIB, data * MIB, address_space * MIB, swapped * MIB)
         self.now_s += RECLAIM_INTERVAL_S
         return self.alarm.poll() or ""
 
@@ -63,6 +63,18 @@ def test_scattered_memory_leaves_room_for_large_blocks() -> None:
     process.reusable = Reusable(small_holes=30 * MIB, objects=40 * MIB)
     assert [bool(process.poll(10, mib)) for mib in (174, 176, 171, 169)] == [False, True, True, False]
     assert (process.alarm.free_bytes, process.alarm.input_bytes) == (21 * MIB, 1 * MIB)
+
+
+def test_alarm_lasts_until_the_swapped_objects_would_fit() -> None:
+    """A few survivors can keep many arenas in the file. The free space in those takes no memory."""
+    process = Process()
+    assert "and 200 MiB more are swapped out" in process.poll(60, swapped=200)
+    assert process.alarm.free_bytes == 0
+    process.reusable = Reusable(objects=180 * MIB)
+    assert process.poll(60, swapped=200)
+    process.reusable = Reusable(objects=190 * MIB)
+    assert process.poll(60, swapped=200) == ""
+    assert process.poll(88, swapped=150)
 
 
 def test_large_holes_of_a_real_heap_are_told_from_small_ones() -> None:

@@ -1,0 +1,45 @@
+"""The swap file, in which a starting node keeps what does not fit its memory (ADR 90).
+
+It is a shared mapping of a file without a name in the data directory. RLIMIT_DATA does not count such pages, and under
+the limit of a container the kernel writes them out and drops them. So the ordinary node runs, though slowly, and an
+operator can free what holds most. The file ends with the process. A forked child would share it, so a node never forks.
+"""
+
+import contextlib
+import resource
+import tempfile
+from pathlib import Path
+from typing import Final
+
+try:
+    from node.system import _swap  # type: ignore[attr-defined]  # compiled
+except ImportError:  # installed without a compiler
+    _swap = None
+
+DISK_FREE_BYTES_MIN: Final = 64 << 20
+"""The file leaves so much, because a purge writes too."""
+
+
+def start(directory: Path, *, limit_bytes: int, share: float) -> None:
+    """From now on, Python's new objects go to the file while the process exceeds a share of its limit.
+
+    Nothing is swapped without the compiled module, or under RLIMIT_AS, which counts the mapping.
+    """
+    if _swap is not None and resource.getrlimit(resource.RLIMIT_AS)[0] == resource.RLIM_INFINITY:
+        with contextlib.suppress(OSError), tempfile.TemporaryFile(dir=directory) as file:
+            _swap.start(file.fileno(), limit_bytes, share, DISK_FREE_BYTES_MIN)
+
+
+def resize(limit_bytes: int) -> None:
+    if _swap is not None:
+        _swap.resize(limit_bytes)
+
+
+def stop() -> None:
+    """New objects come from memory again. Those in the file stay there until they are freed."""
+    if _swap is not None:
+        _swap.stop()
+
+
+def swapped_bytes() -> int:
+    return 0 if _swap is None else int(_swap.swapped_bytes())
