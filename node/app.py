@@ -90,6 +90,7 @@ from node.storage.bus_errors import BUS_ERRORS
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
+from node.system import swap
 from node.system.file_descriptors import clients_max
 from node.system.memory import is_out_of_memory, tune_gc, usage
 from node.system.restart import restart
@@ -200,6 +201,11 @@ class Node:
         if not await wait_for_memory(self._config, self._resources, self._out_of_memory, waiting, self._stop):
             return
         resources, standby = self._resources, self._build_standby()
+        swap.start(
+            resources.directory.path,
+            limit_bytes=self._memory_limit.poll(),
+            share=self._out_of_memory.swap_share,
+        )
         status = BootstrapStatus(self._config, self._siblings) if standby is None else standby.status
         if not await self._bootstrap.join(status, resources.http, resources.https, self._stop, standby):
             return
@@ -309,7 +315,7 @@ class Node:
             holders=self._memory_holders,
         )
         self._links.follow_memory_limit(self._memory_limit.size_bytes)
-        self._memory_limit.followers += (self._on_memory_limit, self._links.follow_memory_limit)
+        self._memory_limit.followers += (self._on_memory_limit, self._links.follow_memory_limit, swap.resize)
 
     def _build_login_gate(self) -> None:
         config, core = self._config, self._core

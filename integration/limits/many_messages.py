@@ -1,5 +1,6 @@
 """Caps the memory of a node, and fills one of its queues with small messages."""
 
+import resource
 import struct
 from collections.abc import Callable
 
@@ -12,11 +13,13 @@ DAY_MS = 86_400_000
 BEGIN, END = publish(1, QUEUE), frame(BODY, 1, bytes(16))
 
 
-def capped(data_bytes: int, program: tuple[str, ...] = PROGRAM) -> tuple[str, ...]:
-    """The program of a node, started as by `prlimit --data`."""
+def capped(
+    size_bytes: int, program: tuple[str, ...] = PROGRAM, *, kind: int = resource.RLIMIT_DATA
+) -> tuple[str, ...]:
+    """The program of a node, started as by `prlimit`."""
     script = (
         "import os, resource, sys;"
-        f"resource.setrlimit(resource.RLIMIT_DATA, ({data_bytes}, {data_bytes}));"
+        f"resource.setrlimit({kind}, ({size_bytes}, {size_bytes}));"
         "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
     )
     return ("-c", script, *program)

@@ -8,6 +8,7 @@ import pytest
 
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw
+from integration.limits.many_messages import capped
 
 SHOVEL = {"src-uri": "amqp://", "src-queue": "in", "dest-uri": "amqp://", "dest-queue": "out"}
 
@@ -90,7 +91,8 @@ def test_failed_allocation_is_named_in_the_last_line_and_at_the_next_start(
 
 
 @pytest.mark.long
-def test_node_whose_data_do_not_fit_says_so_and_goes_on_with_more_memory(tmp_path: Path) -> None:
+def test_node_that_cannot_swap_says_so_and_goes_on_with_more_memory(tmp_path: Path) -> None:
+    """Any RLIMIT_AS rules the swap file out."""
     with Cluster(tmp_path, nodes=1, is_relayed=False) as cluster:
         (node,) = cluster.nodes
         limit = (_data_bytes(node), resource.RLIM_INFINITY)
@@ -101,6 +103,7 @@ def test_node_whose_data_do_not_fit_says_so_and_goes_on_with_more_memory(tmp_pat
                 {"durable": True, "arguments": {"x-note": str(number) * 33_000}},
             )
         assert node.stop() == 0
+        node.program = capped(1 << 46, kind=resource.RLIMIT_AS)
         node.start()
         resource.prlimit(node.pid, resource.RLIMIT_DATA, limit)
         assert wait_for(lambda: "lacks the memory for its data" in node.log(), 60)

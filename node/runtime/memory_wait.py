@@ -1,4 +1,4 @@
-"""A node whose last start has run out of memory says so on its HTTP ports, and waits before it opens its data again."""
+"""A node whose starts run out of memory in spite of swapping says so on its HTTP ports, and waits before the next."""
 
 import asyncio
 

@@ -3,7 +3,9 @@
 They are what takes memory again by itself after a start. An operator has the HTTP API meanwhile, and is told what held
 most. They go on when the node has room, after a time that doubles with each relapse.
 
-If the start itself has run out, the next one would do the same. So it first waits for a higher limit, or for that time.
+A start lasts until the node has replayed its logs, and has neither the memory alarm nor that hold. Until then, it swaps
+out what does not fit (node/system/swap.py). If it runs out all the same, the next start swaps earlier. If that fails
+too, swapping does not help, and the node waits for a higher limit, or for the time of the hold.
 
 A process that the kernel kills cannot say anything. So each keeps a note in its data directory, which a clean stop
 removes. The next one reads there whether the memory alarm was on, and how often the kernel had killed by then.
@@ -25,7 +27,7 @@ from node.management.alarms.finding import Finding, Text
 from node.management.alarms.privacy import read_text
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.system.memory import oom_kills, usable_bytes
+from node.system.memory import CLEAR_SHARE, oom_kills, usable_bytes
 
 logger = logging.getLogger(__name__)
 
@@ -38,6 +40,7 @@ HOLD_S_MIN: Final = 30
 HOLD_S_MAX: Final = 960
 STABLE_S: Final = 600
 """After so long without a hold, an end is no relapse."""
+FAILED_STARTS_BEFORE_WAIT: Final = 2
 
 CAUSE_ALLOCATION_FAILED: Final = "ran out of memory"
 CAUSE_MEMORY_ALARM: Final = "ended during a memory alarm, probably killed for its memory"
@@ -48,8 +51,8 @@ CAUSE_KILLED: Final = "was probably killed by the kernel for its memory"
 class _Marker:
     """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row.
 
-    `start_bytes` is the memory with which the process starts, and 0 once the start has succeeded: the node has replayed
-    its logs, and has been without the memory alarm or has outlived the hold.
+    `start_bytes` is the memory with which the process starts, and 0 once the start has succeeded. So many
+    `failed_starts` in a row have run out of that much memory, or of more.
     """
 
     boot: str = ""
@@ -58,6 +61,7 @@ class _Marker:
     holders: Text = field(default_factory=Text)
     ends: int = 0
     start_bytes: int = 0
+    failed_starts: int = 0
 
 
 class OomRecovery:
@@ -76,12 +80,19 @@ class OomRecovery:
         last = self._read()
         was_killed = last.boot == boot and count > last.kills
         cause = last.cause or (CAUSE_KILLED if was_killed else "")
-        self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0, start_bytes=usable_bytes())
+        has_start_failed = last.start_bytes > 0 and (was_killed or cause == CAUSE_ALLOCATION_FAILED)
+        self._marker = _Marker(
+            boot,
+            count,
+            ends=last.ends + 1 if cause else 0,
+            start_bytes=last.start_bytes,
+            failed_starts=last.failed_starts + has_start_failed,
+        )
+        self._was_start_cut_short = last.start_bytes > 0
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
         self._usable_bytes = usable_bytes
         self._has_waited = self._is_written = self._is_viable = False
         self._ballast = mmap.mmap(-1, BALLAST_BYTES, mmap.MAP_PRIVATE)
-        self._failed_start_bytes = last.start_bytes if was_killed or cause == CAUSE_ALLOCATION_FAILED else 0
         self._retry_at_s = clock() + self._hold_s
         self._has_replayed: Callable[[], bool] = lambda: False
         self._hold_until_s: float | None = None  # of the hold
@@ -91,24 +102,33 @@ class OomRecovery:
             held = "; most was held by " * bool(last.holders.full) + last.holders
             self._last_crash_text = f"the last process of this node {cause}{relapses}" + held
             logger.warning("%s", self._last_crash_text.full)
+        self._follow_limit()
         self.write()
 
     @property
+    def is_starting(self) -> bool:
+        return self._marker.start_bytes > 0
+
+    @property
+    def swap_share(self) -> float:
+        """Of its limit, from which on the start swaps. A library that lacks memory may abort, which leaves no cause."""
+        return CLEAR_SHARE * 0.5 ** max(self._marker.failed_starts, self._was_start_cut_short)
+
+    @property
     def should_restart(self) -> bool:
-        """After `fail`: whether the next process will wait. Without the note or room to wait, it would spin."""
-        return self._has_waited and self._is_written and self._marker.start_bytes > 0
+        """After `fail`: whether the next process will swap earlier or wait. Without the note, it would spin."""
+        return self._has_waited and self._is_written and self.is_starting
 
     def reason_to_wait(self) -> str | None:
         """Why the node does not open its data yet. Anybody may read it, so it names no queue."""
-        if (size_bytes := self._usable_bytes()) != self._marker.start_bytes:
-            self._marker = replace(self._marker, start_bytes=size_bytes)
+        if self._follow_limit():
             self.write()
-        if size_bytes > self._failed_start_bytes or self._clock() >= self._retry_at_s:
+        if self._marker.failed_starts < FAILED_STARTS_BEFORE_WAIT or self._clock() >= self._retry_at_s:
             self._has_waited = True
             return None
         return (
-            f"lacks the memory for its data, because its last start ran out of {self._failed_start_bytes >> 20} MiB: "
-            "give it more memory, and then purge or delete what holds most; "
+            f"lacks the memory for its data: {self._marker.start_bytes >> 20} MiB are too few, and it cannot swap out "
+            "enough to its data directory; give it more memory, or free space on that disk; "
             f"it tries again when its limit rises, or after {self._hold_s} s"
         )
 
@@ -133,29 +153,31 @@ class OomRecovery:
         )
         if self._last_crash_text and past_s >= 0 and guard.available(LINK):
             self._last_crash_text, self._hold_until_s, past_s = None, self._clock(), 0
-        self._is_viable = holders is None or past_s >= 0
+        self._is_viable = holders is None and not self._last_crash_text
         if not before.start_bytes:
             self._ballast.close()
         guard.is_recovering_from_oom = bool(self._last_crash_text)
         if before.cause != CAUSE_ALLOCATION_FAILED:
             ends = 0 if past_s >= STABLE_S and not self._last_crash_text else before.ends
             cause = "" if holders is None else CAUSE_MEMORY_ALARM
-            self._marker = replace(
-                before, cause=cause, holders=holders or Text(), ends=ends, start_bytes=self._start_bytes()
-            )
+            self._marker = replace(before, cause=cause, holders=holders or Text(), ends=ends)
+            self._check_start()
         return self._marker != before
 
     def fail(self, holders: Callable[[], Text]) -> str:
         """An allocation has failed, and the process ends. Returns the cause, for the log."""
         self._ballast.close()
-        self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED, start_bytes=self._start_bytes())
+        self._check_start()
+        self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED)
         self.write()
         with contextlib.suppress(MemoryError):
             self._marker = replace(self._marker, holders=holders())
             self.write()
         held = f"; most is held by {self._marker.holders.full}" * bool(self._marker.holders.full)
-        if self._marker.start_bytes:
-            return f"out of memory during the start{held}; the next start waits for more"
+        if self.is_starting:
+            will_wait = self._marker.failed_starts + 1 >= FAILED_STARTS_BEFORE_WAIT
+            remedy = "waits for more" if will_wait else "swaps out more of its state"
+            return f"out of memory during the start{held}; the next start {remedy}"
         return f"out of memory{held}; the next start holds back links and the readers of streams"
 
     def write(self) -> None:
@@ -176,9 +198,16 @@ class OomRecovery:
             with contextlib.suppress(OSError):
                 self._marker_path.unlink()
 
-    def _start_bytes(self) -> int:
-        size_bytes = self._marker.start_bytes
-        return 0 if size_bytes and self._is_viable and self._has_replayed() else size_bytes
+    def _check_start(self) -> None:
+        if self.is_starting and self._is_viable and self._has_replayed():
+            self._marker = replace(self._marker, start_bytes=0, failed_starts=0)
+
+    def _follow_limit(self) -> bool:
+        """With more memory, the failures of earlier starts do not count. True: the note needs a `write`."""
+        before, size_bytes = self._marker, self._usable_bytes()
+        failed_starts = before.failed_starts if size_bytes <= before.start_bytes else 0
+        self._marker = replace(before, start_bytes=size_bytes, failed_starts=failed_starts)
+        return self._marker != before
 
     def _read(self) -> _Marker:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
@@ -192,6 +221,7 @@ class OomRecovery:
                 holders,
                 ends,
                 int(stored.get("start_bytes", 0)),
+                max(int(stored.get("failed_starts", 0)), 0),
             )
         return _Marker()
 

@@ -20,6 +20,7 @@ from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
+from node.system import swap
 from node.system.memory import MemoryAlarm, MemoryLimit
 
 POLL_MS = 250
@@ -96,6 +97,8 @@ class ResourceAlarms:
         self._report_shortage()
         if self._oom_recovery.poll(context.memory, self._memory_holders.recent() if shortage else None):
             self._thread.submit(self._oom_recovery.write)
+            if not self._oom_recovery.is_starting:
+                swap.stop()
 
     @property
     def disk(self) -> Finding | None:

@@ -9,7 +9,7 @@ import pytest
 from node.management.alarms.finding import Text, mention
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
-from node.system.memory import is_out_of_memory
+from node.system.memory import CLEAR_SHARE, is_out_of_memory
 from tests.management.advice import advice_of
 from tests.node.parts import memory_guard_of
 from tests.session.delivery.stream_clients import offsets, reader, writer
@@ -149,51 +149,75 @@ def test_note_of_an_older_release_is_filtered(machine: Machine) -> None:
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_start_that_has_run_out_is_not_repeated_until_the_limit_rises(
+def test_start_that_has_run_out_swaps_earlier_and_then_waits_until_the_limit_rises(
     machine: Machine, is_killed: bool
 ) -> None:
+    def run_out() -> None:
+        machine.kills += is_killed
+        (machine.start if is_killed else machine.fail)()
+
     machine.has_replayed = False
     machine.start()
-    machine.kills += is_killed
-    (machine.start if is_killed else machine.fail)()
-    assert "its last start ran out of 200 MiB" in machine.process.reason_to_wait()
+    assert machine.process.swap_share == CLEAR_SHARE
+    run_out()
+    assert (machine.process.reason_to_wait(), machine.process.swap_share) == (None, CLEAR_SHARE / 2)
+    run_out()
+    assert "200 MiB are too few" in machine.process.reason_to_wait()
+    machine.wait(2 * HOLD_S_MIN)
+    assert machine.process.reason_to_wait() is None, "the disk may have space now"
+    assert machine.process.swap_share == CLEAR_SHARE / 4
+    run_out()
+    assert machine.process.reason_to_wait()
     machine.usable_bytes = 300 << 20
     assert machine.process.reason_to_wait() is None
+
+
+def test_start_that_ends_without_a_cause_swaps_earlier_but_never_waits(machine: Machine) -> None:
+    machine.has_replayed = False
+    for _ in range(4):
+        machine.start()
+    assert (machine.process.reason_to_wait(), machine.process.swap_share) == (None, CLEAR_SHARE / 2)
+
+
+def test_start_lasts_through_the_replay_the_memory_alarm_and_the_hold(machine: Machine) -> None:
     machine.fail()
-    machine.wait(HOLD_S_MIN)
-    assert "300 MiB" in machine.process.reason_to_wait()
-    machine.wait(HOLD_S_MIN)
-    assert machine.process.reason_to_wait() is None, "other processes may have freed memory"
+    assert machine.process.is_starting
+    machine.wait(STABLE_S, "the queues")
+    assert machine.process.is_starting and machine.alarm() is None
+    machine.has_replayed = False
+    machine.wait(1)
+    assert machine.process.is_starting
+    machine.has_replayed = True
+    machine.wait(1)
+    assert not machine.process.is_starting
 
 
-@pytest.mark.parametrize(
-    ("time_s", "is_killed", "waits"), [(1, True, True), (1, False, False), (HOLD_S_MIN, True, False)]
-)
-def test_start_into_the_alarm_must_outlive_the_hold(
-    machine: Machine, time_s: int, is_killed: bool, waits: bool
+def test_failure_between_the_replay_and_the_next_measurement_is_not_that_of_the_start(
+    machine: Machine,
 ) -> None:
     machine.has_replayed = False
     machine.start()
     machine.has_replayed = True
-    machine.wait(time_s, "the queues")
-    machine.kills += is_killed
-    machine.start()
-    assert bool(machine.process.reason_to_wait()) == waits
+    assert "during the start" not in machine.process.fail(Text)
 
 
-def test_node_that_has_started_before_does_not_wait(machine: Machine) -> None:
+def test_successful_start_makes_up_for_failed_ones(machine: Machine) -> None:
+    for _ in range(2):
+        machine.fail()
+    machine.wait(2 * HOLD_S_MIN)
     machine.fail()
-    assert machine.process.reason_to_wait() is None
+    assert (machine.process.reason_to_wait(), machine.process.swap_share) == (None, CLEAR_SHARE)
 
 
-def test_process_restarts_only_if_the_next_one_will_wait(tmp_path: Path) -> None:
+def test_process_restarts_only_if_the_next_one_will_do_something_else(tmp_path: Path) -> None:
     def restarts(directory: Path) -> bool:
         process = OomRecovery(directory)
         process.reason_to_wait()
         process.fail(Text)
         return process.should_restart
 
-    assert [restarts(each) for each in (tmp_path, tmp_path, tmp_path / "missing")] == [True, False, False]
+    assert [restarts(tmp_path) for _ in range(3)] == [True, True, False]
+    assert not restarts(tmp_path / "missing")
 
 
 @pytest.mark.parametrize("number", [errno.ENOMEM, errno.EIO])
