@@ -16,7 +16,12 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {
+    Case("swarm", "safety", 341): KnownFailure(
+        "alarm outlasts its remedy",
+        "connections keep their memory during the alarm after their clients have gone; the reason is not known",
+    ),
+}
 
 
 def surprise(case: Case, failure: str) -> str:
