@@ -33,30 +33,48 @@ class GroupState:
 
 def changed_rows(state: GroupState) -> list[Row]:
     """The rows that changed since the last call."""
-    return _take_rows(state, full=False)
+    return _take_own_rows(state) + _prefixed(state.machine.checkpoint(full=False))
 
 
-def all_rows(state: GroupState) -> list[Row]:
-    """The caller must replace the rows in the store by them."""
+def all_rows_by_step(state: GroupState) -> Iterator[list[Row]]:
+    """The caller must replace the rows in the store by them. The state must not change meanwhile."""
+    yield from map(_prefixed, state.machine.all_rows_by_step())
     for part in (state.origins, state.register, state.incarnations):
         part.mark_unsaved()
-    return _take_rows(state, full=True)
+    yield _take_own_rows(state)
 
 
-def _take_rows(state: GroupState, *, full: bool) -> list[Row]:
+def _take_own_rows(state: GroupState) -> list[Row]:
     rows: list[Row] = [(ORIGIN_ROW_PREFIX + k, v) for k, v in state.origins.changed_rows()]
     if (roster := state.register.changed_row()) is not None:
         rows.append((ROSTER_ROW, roster))
     if (incarnations := state.incarnations.changed_row()) is not None:
         rows.append((INCARNATIONS_ROW, incarnations))
     rows.append((ROLLING_HASH_ROW, state.rolling_hash.row()))
-    rows += [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.checkpoint(full=full)]
     return rows
 
 
 def take_some_changed_rows(state: GroupState) -> list[Row]:
     """Some of `changed_rows`, while they are many."""
-    return [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.take_early_rows()]
+    return _prefixed(state.machine.take_early_rows())
+
+
+def _prefixed(machine_rows: list[Row]) -> list[Row]:
+    return [(MACHINE_ROW_PREFIX + k, v) for k, v in machine_rows]
+
+
+class Rewrite:
+    """Gathers all `rows` of a state over several turns. It is of no use once the group has `applied` more."""
+
+    def __init__(self, state: GroupState, applied: int) -> None:
+        self.applied = applied
+        self.rows: list[Row] = []
+        self._portions = all_rows_by_step(state)
+
+    def resume(self) -> Steps[None]:
+        for rows in self._portions:
+            self.rows += rows
+            yield
 
 
 @dataclass(slots=True)

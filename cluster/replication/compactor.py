@@ -107,6 +107,7 @@ class Compactor:
         self._swept_dead_indexes: list[int] = []  # dead now, but maybe live in the newest checkpoint
         # Changed rows that the state has handed over already.
         self._gathered_rows: dict[bytes, bytes | None] = {}
+        self._rewrite: checkpoint.Rewrite | None = None
         # Each backup reads entries up to an index, so their trims wait in `_pinned_trims`.
         self._pinned_indexes: dict[object, int] = {}
         self._pinned_trims = array("Q")
@@ -128,6 +129,7 @@ class Compactor:
             self._machine.count_more()
         self._sweep(meta.index)
         self._gathered_rows, self._pinned_trims = {}, array("Q")
+        self._rewrite = None
         self._machine.take_dead()
         self.cut_changes.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
@@ -201,15 +203,15 @@ class Compactor:
 
     def gather_rows_ahead(self, *, is_mid_apply: bool) -> None:
         """Make the next `gather` short. It `is_gathering_rows` while that takes further turns."""
-        if is_mid_apply or not self._gather_within_budget():
+        if is_mid_apply or not self._within_budget(self._gather_in_steps()):
             self.is_gathering_rows = True
             self._request_turn()
 
-    def _gather_within_budget(self) -> bool:
+    def _within_budget(self, steps: Steps[None]) -> bool:
         """Returns whether the rest is short. If not, the next turn must go on."""
         if not self._budget.may_checkpoint(self._group):
             return False
-        self.is_saving = not self._budget.save(self._group, self._gather_in_steps())
+        self.is_saving = not self._budget.save(self._group, steps)
         return not self.is_saving
 
     def _gather_in_steps(self) -> Steps[None]:
@@ -218,6 +220,15 @@ class Compactor:
                 self.cut_changes.note_rows(rows)
             self._gathered_rows.update(rows)
             yield
+
+    def _rewrite_in_steps(self, applied: int) -> Steps[None]:
+        """Only a backup's pin lets the group go on meanwhile. Then it begins again."""
+        if self._rewrite is None or self._rewrite.applied != applied:
+            yield from self._gather_in_steps()
+            self._gathered_rows.update(self._take_changed_rows())
+            self.cut_changes.clear()  # the state may now be cut into other rows
+            self._rewrite = checkpoint.Rewrite(self._state, applied)
+        yield from self._rewrite.resume()
 
     def _take_changed_rows(self) -> list[Row]:
         rows = checkpoint.changed_rows(self._state)
@@ -266,7 +277,7 @@ class Compactor:
         if self._machine.is_counting:
             self._count_live_entries()
         if self.is_gathering_rows:
-            if not self._gather_within_budget():
+            if not self._within_budget(self._gather_in_steps()):
                 output.goes_on = True
                 return
             self.is_gathering_rows = False
@@ -282,22 +293,23 @@ class Compactor:
             or self.applied_bytes - self._compacted_at_bytes >= CHECKPOINT_BYTES
             or applied - self._next_compaction_point.index >= CHECKPOINT_ENTRIES
         ):
-            if self._prepare_checkpoint(output):
+            if self._prepare_checkpoint(applied, output):
                 self._compact(self._write_checkpoint(applied, term, ts, output))
         elif (
             self._is_idle
             or self._is_checkpoint_requested
             or (self._machine.is_save_due and not self._indexes_to_trim)
         ):
-            if self._prepare_checkpoint(output):
+            if self._prepare_checkpoint(applied, output):
                 self._write_checkpoint(applied, term, ts, output)
                 self._find_trims(self._first_index() - 1)
         elif self._indexes_to_trim or (self._pinned_trims and not self._pinned_indexes):
             self._trim(output)
 
-    def _prepare_checkpoint(self, output: GroupOutput) -> bool:
+    def _prepare_checkpoint(self, applied: int, output: GroupOutput) -> bool:
         """Whether the rest of a checkpoint fits into this turn. If not, the next turn goes on."""
-        if self._gather_within_budget():
+        steps = self._rewrite_in_steps(applied) if self.is_rewrite_due else self._gather_in_steps()
+        if self._within_budget(steps):
             return True
         self._is_checkpoint_requested = output.goes_on = True
         return False
@@ -351,21 +363,21 @@ class Compactor:
         if self._gathered_rows:
             write.checkpoint_rows = list((self._gathered_rows | dict(write.checkpoint_rows)).items())
             self._gathered_rows = {}
-        if self.is_rewrite_due:
-            self._rewrite(write)
+        if self._rewrite is not None:
+            self._replace_rows(write, self._rewrite.rows)
         write.hard_state = self._raft.hard_state
         self.is_writing, self._is_idle, self._is_checkpoint_requested = True, False, False
         self._checkpoint_at_bytes = self.applied_bytes
         return write
 
-    def _rewrite(self, write: GroupWrite) -> None:
+    def _replace_rows(self, write: GroupWrite, rows: list[Row]) -> None:
         """Have a checkpoint write all but the entries again. Its deletions stay for an older release's replay."""
         deletions = [row for row in write.checkpoint_rows if row[1] is None]
-        write.checkpoint_rows = [DELETE_ALL_ROWS, *deletions, *checkpoint.all_rows(self._state)]
+        write.checkpoint_rows = [DELETE_ALL_ROWS, *deletions, *rows]
         write.compact_to = self._first_index() - 1
         write.compact_term = self._store.view(self._group).term(write.compact_to)
-        self.cut_changes.clear()  # the state may now be cut into other rows
-        self.is_damaged = self.is_rewrite_due = False
+        self.cut_changes.clear()
+        self._rewrite, self.is_damaged, self.is_rewrite_due = None, False, False
 
     def _compact(self, write: GroupWrite) -> None:
         """Cut the log at the checkpoint before this one, or earlier. Checkpoints of an idle group do not count."""

@@ -128,6 +128,10 @@ class StateMachine(Protocol):
         """Take a step's worth of the changed rows ahead of `checkpoint`. Empty: that is only one step now."""
         return []
 
+    def all_rows_by_step(self) -> Iterator[list[Row]]:
+        """A full `checkpoint` in portions, and in no order. It must not be resumed after the state has changed."""
+        yield self.checkpoint(full=True)
+
     def restore_in_steps(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Only for a machine that nobody reads meanwhile."""
         yield from ()

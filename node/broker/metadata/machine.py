@@ -6,7 +6,7 @@ it. A handler raises a client's mistake as an AMQP error, which becomes the valu
 A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
 """
 
-from collections.abc import Container, Hashable, Iterable, Mapping
+from collections.abc import Container, Hashable, Iterable, Iterator, Mapping
 from types import GeneratorType
 from typing import Any, Self
 
@@ -229,6 +229,9 @@ class MetadataMachine(MetadataParts):
     def checkpoint(self, *, full: bool) -> list[Row]:
         """All rows, or those changed since the last incremental checkpoint."""
         return self._context.rows.all() if full else self._context.rows.take_changes()
+
+    def all_rows_by_step(self) -> Iterator[list[Row]]:
+        return self._context.rows.all_by_step()
 
     def take_early_rows(self) -> list[Row]:
         return self._context.rows.take_some_changes()

@@ -6,11 +6,11 @@ they change. So an object that comes and goes between two checkpoints costs noth
 """
 
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from enum import IntEnum
 from gc import get_referents
-from itertools import compress, islice, takewhile
+from itertools import chain, compress, islice, takewhile
 from operator import attrgetter
 from sys import getsizeof
 from typing import Any, NamedTuple
@@ -390,8 +390,13 @@ class MetadataRows:
 
     def all(self) -> list[Row]:
         """Every row, in the order of the keys. It does not count as a checkpoint: the rows may go to another member."""
+        return sorted(chain.from_iterable(self.all_by_step()))
+
+    def all_by_step(self) -> Iterator[list[Row]]:
         self._update_header()
-        return sorted([_row(_row_key_of(*item), item[1]) for item in self._entities.items()])
+        items = iter(self._entities.items())
+        while rows := [_row(_row_key_of(*item), item[1]) for item in islice(items, CHECKPOINT_STEP_ROWS)]:
+            yield rows
 
     def take_changes(self) -> list[Row]:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""

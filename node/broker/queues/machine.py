@@ -253,6 +253,11 @@ class QueueMachine:
         self.is_save_due = engine.dirty.is_save_due
         return rows
 
+    def all_rows_by_step(self) -> Iterator[list[Row]]:
+        for part in self._parts:
+            if self.version >= part.SINCE:
+                yield from part.all_rows_by_step(self.version)
+
     def take_early_rows(self) -> list[Row]:
         for part in self._parts:
             if rows := part.take_early_rows(self.version):

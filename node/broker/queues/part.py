@@ -1,6 +1,6 @@
 """What the queue machine asks of each part of a shard. `parts.PARTS` lists them."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import ClassVar
 
 from cluster.replication.state_machine import ApplyContext, Row
@@ -52,6 +52,10 @@ class ShardPart(SelfSizing):
     def take_rows(self, version: int, *, full: bool) -> list[Row]:
         """Return the rows that changed since the last call, or all rows if `full`."""
         raise NotImplementedError
+
+    def all_rows_by_step(self, version: int) -> Iterator[list[Row]]:
+        """See `StateMachine.all_rows_by_step`. A part that can have many rows overrides it."""
+        yield self.take_rows(version, full=True)
 
     def take_early_rows(self, _version: int) -> list[Row]:
         """See `StateMachine.take_early_rows`."""

@@ -1,6 +1,6 @@
 """The first part of a shard: the commands and the rows of its queues."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
 from cluster.replication.state_machine import ApplyContext, Row
@@ -117,11 +117,19 @@ class QueuePart(ShardPart):
             self._skip_lost_offsets(engine.queues[decode_create_queue(data, body, end)[1]], meta.ts)
 
     def take_rows(self, version: int, *, full: bool) -> list[Row]:
-        engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
+        engine = self._engine
         take = engine.dirty.all_rows if full else engine.dirty.changed_rows
-        rows: list[Row] = [*take(engine.stored, engine.expired, version)]
-        rows += engine.id_pool.take_rows(full=full)
-        if is_new_format:
+        return [*take(engine.stored, engine.expired, version), *self._take_other_rows(version, full=full)]
+
+    def all_rows_by_step(self, version: int) -> Iterator[list[Row]]:
+        engine = self._engine
+        yield from engine.dirty.all_rows_by_step(engine.stored, engine.expired, version)
+        yield self._take_other_rows(version, full=True)
+
+    def _take_other_rows(self, version: int, *, full: bool) -> list[Row]:
+        engine = self._engine
+        rows = engine.id_pool.take_rows(full=full)
+        if version >= Behaviour.RELEASE_0_4:
             origins = engine.effects.unreported_overflows
             nodes = sorted(origins if full else origins ^ self._saved_overflow_origins)
             rows += [

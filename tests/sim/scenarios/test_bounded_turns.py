@@ -101,6 +101,28 @@ def test_mass_expiry_pauses_between_queues() -> None:
     assert (sum(changes), max(changes)) == (QUEUES, 1)
 
 
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_rewrite_takes_many_turns_and_has_the_newest_state(is_interrupted: bool) -> None:
+    scene = Scene()
+    compactor, turns = replica_at(scene.cluster.cores[1], SHARD).compactor, []
+
+    def note(*_: object) -> None:
+        turns.append(compactor.is_rewrite_due and compactor.is_saving)
+        if is_interrupted and turns[-1] and sum(turns) == QUEUES - 1:
+            compactor.pin_checkpoint("backup")
+            scene.world.after(1, lambda: scene.publish(scene.client))
+            scene.world.after(200, lambda: compactor.unpin_checkpoint("backup"))
+
+    scene.world.on_flush.append(note)
+    compactor.note_damage()
+    scene.run(2_000)
+    assert sum(turns) > QUEUES and not compactor.is_damaged
+    scene.cluster.crash(1)
+    scene.world.start(1)
+    scene.run(2_000)
+    assert ready_count(scene.cluster.cores[1].queues[SHARD]._engine) == QUEUES * (1 + is_interrupted)
+
+
 def test_end_of_a_node_pauses_between_queues() -> None:
     scene = Scene(3)
     scene.consume_all()

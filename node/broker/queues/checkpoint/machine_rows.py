@@ -1,7 +1,7 @@
 """Writes all rows or the changed rows of a queue machine, and restores its queues from them."""
 
 from collections.abc import Iterator, Mapping
-from itertools import islice, repeat
+from itertools import chain, islice, repeat
 
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
@@ -117,17 +117,19 @@ class DirtyQueues:
             self.orphans = []
         return keys
 
-    def all_rows(
-        self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
-    ) -> list[tuple[bytes, bytes]]:
+    def all_rows(self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int) -> list[Row]:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
-        in_blocks = version >= Behaviour.RELEASE_0_4
+        return sorted(chain.from_iterable(self.all_rows_by_step(queues, expired, version)))
+
+    def all_rows_by_step(
+        self, queues: Mapping[int, Queue], expired: Mapping[int, object], version: int
+    ) -> Iterator[list[Row]]:
+        yield [*_own_rows(expired)]
         for queue in queues.values():
             queue_rows.prepare_full_checkpoint(queue, version)
-        rows = _all_rows(queues, expired, in_blocks=in_blocks)
+            yield [*queue_rows.all_rows(queue, queue.saved_blocks if queue.uses_blocks else None)]
         self.orphans = []
         self._reset()
-        return rows
 
     def _reset(self) -> None:
         self._has_version_row, self.is_save_due = True, bool(self.orphans)
@@ -136,7 +138,8 @@ class DirtyQueues:
 
 def serialize_state(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> bytes:
     """Return all rows as one string of bytes. Each key and each value has its length before it."""
-    return b"".join([pack_blob(part) for row in _all_rows(queues, expired, in_blocks=False) for part in row])
+    rows = _own_rows(expired) + [row for queue in queues.values() for row in queue_rows.all_rows(queue, None)]
+    return b"".join([pack_blob(part) for row in sorted(rows) for part in row])
 
 
 def restore(
@@ -181,12 +184,5 @@ def restore(
     return queues, expired
 
 
-def _all_rows(
-    queues: Mapping[int, Queue], expired: Mapping[int, object], *, in_blocks: bool
-) -> list[tuple[bytes, bytes]]:
-    rows = [(VERSION_KEY, bytes((ROW_VERSION,)))]
-    rows += [(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]
-    for queue in queues.values():
-        rows += queue_rows.all_rows(queue, queue.saved_blocks if in_blocks else None)
-    rows.sort()
-    return rows
+def _own_rows(expired: Mapping[int, object]) -> list[tuple[bytes, bytes]]:
+    return [(VERSION_KEY, bytes((ROW_VERSION,))), *[(EXPIRED_KEY.pack(b"X", uid), b"") for uid in expired]]

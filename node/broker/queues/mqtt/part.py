@@ -3,7 +3,7 @@
 import struct
 import zlib
 from bisect import bisect_left
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import ClassVar
 
@@ -54,6 +54,9 @@ class MqttPart(ShardPart):
 
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         return rows.take_rows(self.state, full=full)
+
+    def all_rows_by_step(self, _version: int) -> Iterator[list[Row]]:
+        return rows.all_rows_by_step(self.state)
 
     def take_early_rows(self, _version: int) -> list[Row]:
         return rows.take_early_rows(self.state)

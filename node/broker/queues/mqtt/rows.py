@@ -14,7 +14,7 @@ A client id or a topic name may be longer than a key of the store. So the key ha
 import struct
 from collections.abc import Iterable, Iterator
 from hashlib import sha256
-from itertools import chain
+from itertools import chain, islice, starmap
 
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
@@ -39,14 +39,23 @@ _IS_EXTERNAL = struct.Struct(">?")
 
 def all_rows(state: MqttState) -> list[tuple[bytes, bytes]]:
     """In the order of their keys."""
-    wills = state.wills
-    rows: list[Row] = [(_COUNTERS_KEY, _encode_counters(state))]
-    rows += [_session_row(uid, session) for uid, session in state.sessions.by_uid.items()]
-    rows += [_will_row(will.number, will) for will in wills.due]
-    rows += [_waiters_row(client, requests) for client, requests in wills.waiters.items()]
+    return sorted([(key, value) for key, value in _each_row(state) if value is not None])
+
+
+def all_rows_by_step(state: MqttState) -> Iterator[list[Row]]:
+    rows = (row for row in _each_row(state) if row[1] is not None)
+    while some := list(islice(rows, STEP_ROWS_MAX)):
+        yield some
+    _mark_saved(state)
+
+
+def _each_row(state: MqttState) -> Iterator[Row]:
+    yield _COUNTERS_KEY, _encode_counters(state)
+    yield from starmap(_session_row, state.sessions.by_uid.items())
+    yield from (_will_row(will.number, will) for will in state.wills.due)
+    yield from starmap(_waiters_row, state.wills.waiters.items())
     for vhost, topics in state.retained.by_vhost.items():
-        rows += [_retained_row((vhost, topic), message) for topic, message in topics.tree.items()]
-    return sorted([(key, value) for key, value in rows if value is not None])
+        yield from (_retained_row((vhost, topic), message) for topic, message in topics.tree.items())
 
 
 def take_rows(state: MqttState, *, full: bool) -> list[Row]:
