@@ -34,6 +34,7 @@ DUE_RUNS_PER_APPLY_MAX = 8192
 RETRIED_RUNS_MAX = 100_000
 """While so many returned runs are ready in a queue, no delayed ones become ready."""
 STEP_TIMERS_MAX = 128
+"""The queues that one step arms, or counts after a load."""
 DETACHED_CONSUMERS_MAX = 1_000
 """With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""
 
@@ -158,7 +159,11 @@ class Engine:
             if queue.dedup_window.limits is not None:
                 self.id_timers.rearm(queue)
                 yield
-        self.refcounts = EntryRefCounts(stored.values())
+        self.refcounts = EntryRefCounts()
+        for number, queue in enumerate(stored.values(), 1):
+            self.refcounts.add_loaded(queue)
+            if not number % STEP_TIMERS_MAX:
+                yield
         yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}

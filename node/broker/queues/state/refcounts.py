@@ -85,22 +85,30 @@ class EntryRefCounts(Mapping[int, int]):
     )
 
     def __init__(self, queues: Iterable[Queue] = ()) -> None:
-        recent = self.recent = UnpackedCounts()
+        self.recent = UnpackedCounts()
         self.dead = array("Q")
         self._pack_threshold = PACK_ENTRIES_MIN
         self._uncounted_blocks: deque[bytes] = deque()
         self._unreleased_blocks: deque[bytes] = deque()
         self._has_more_dead = False  # the last `take_dead` could not return all
+        self.is_counting = False
+        self.recent.uncounted_until_index = 0
         for queue in queues:
-            if queue.has_no_message_state:
-                continue
-            self._uncounted_blocks += queue.blocks()
-            for run in queue.unpacked_runs():
-                recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
-        recent.uncounted_until_index = max(
-            [columns.bounds(each, LOG_INDEX)[1] for each in self._uncounted_blocks], default=0
-        )
-        self.is_counting = bool(self._uncounted_blocks)
+            self.add_loaded(queue)
+
+    def add_loaded(self, queue: Queue) -> None:
+        """Count the messages of a queue, before anything else is done with the counts."""
+        if queue.has_no_message_state:
+            return
+        recent = self.recent
+        for block in queue.blocks():
+            self._uncounted_blocks.append(block)
+            self.is_counting = True
+            recent.uncounted_until_index = max(
+                recent.uncounted_until_index, columns.bounds(block, LOG_INDEX)[1]
+            )
+        for run in queue.unpacked_runs():
+            recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
 
     def __getitem__(self, index: int) -> int:
         self.count_all()
