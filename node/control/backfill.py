@@ -98,4 +98,5 @@ BACKFILL_JOB_KIND = JobKind(
     Growth(
         "applying changed settings to the older messages of", "undo the policy, consume or purge the messages"
     ),
+    lambda: reconfigure.BACKFILL_RUNS_MAX,
 )

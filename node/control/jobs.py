@@ -54,13 +54,16 @@ class JobKind(NamedTuple):
     """`script` does the work for one of the keys that are `due`. A group runs at most `running_max` of them.
 
     `due` is called in each step, so it returns a live view with a fast `in`.
-    `growth` is None only if the commands need no admission here. Say why.
+    Its cost in memory is `growth`, which is None only if the commands need no admission here. Say why.
+    Its cost in work is `step_items_max`: the messages or runs that a job handles between two waits. The simulator holds
+    it to that, and scales the limits down.
     So many `cached_bytes` of the entries that were read last outlast a step, for jobs that go through the same ones.
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
     script: Callable[["Job", Any], Script]
     growth: Growth | None
+    step_items_max: Callable[[], int]
     running_max: int = 1 << 30
     cached_bytes: int = 0
 
@@ -89,8 +92,7 @@ class Jobs:
     def __init__(
         self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory, memory: MemoryGuard
     ) -> None:
-        self._kind = kind
-        self.growth = kind.growth
+        self.kind = kind
         self.memory = memory
         self.refused: dict[Job, tuple[int, Urgency]] = {}
         self.requests = requests
@@ -106,7 +108,7 @@ class Jobs:
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
         for gid in machines:
-            if gid not in self.groups and self._kind.due(machines[gid]):
+            if gid not in self.groups and self.kind.due(machines[gid]):
                 self.groups[gid] = _GroupJobs(machines[gid])
         if not self.groups:
             return
@@ -114,7 +116,7 @@ class Jobs:
         for gid in list(self.groups):
             group = self.groups[gid]
             is_led = gid in machines and machines[gid] is group.machine
-            group.due = self._kind.due(group.machine) if is_led else ()
+            group.due = self.kind.due(group.machine) if is_led else ()
             for key in list(group.running):
                 if key in group.due:
                     self.budget -= group.running[key].held
@@ -134,7 +136,7 @@ class Jobs:
                 self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
                 self._start(gid, self.groups[gid])
         if self.cached and not self.scan_positions:
-            self.evict(self._kind.cached_bytes if self.groups else 0)
+            self.evict(self.kind.cached_bytes if self.groups else 0)
 
     def paused_queues(self) -> list[int]:
         """The uids of those whose jobs lack room, and do not just wait for the next measurement."""
@@ -148,7 +150,7 @@ class Jobs:
 
     def cache(self, group: int, entry: Entry) -> None:
         if self.cached:
-            self.evict(self._kind.cached_bytes)
+            self.evict(self.kind.cached_bytes)
         self.cached[group, entry.index] = entry
         self._cached_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
 
@@ -158,7 +160,7 @@ class Jobs:
 
     def outruns_other_scans(self, key: tuple[int, int]) -> bool:
         """Whether a scan behind this entry is about to fall out of the cache, or has just done so."""
-        if key in self.cached or self._cached_bytes <= self._kind.cached_bytes:
+        if key in self.cached or self._cached_bytes <= self.kind.cached_bytes:
             return False
         (group, oldest), since_ms = next(iter(self.cached)), self.requests.node.now_ms() - SCAN_STALL_MS
         low, high = (group, oldest - len(self.cached)), min((group, oldest + len(self.cached) // 2), key)
@@ -171,7 +173,7 @@ class Jobs:
             group.running[key] = job
             backoff = group.failed.pop(key, None)
             try:
-                yield from self._kind.script(job, key)
+                yield from self.kind.script(job, key)
             except Exception:
                 group.failed[key] = backoff or Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
                 group.failed[key].start(self.requests.node.now_ms())
@@ -183,7 +185,7 @@ class Jobs:
 
         if not group.waiting:
             group.waiting += [key for key in group.due if key not in group.running]
-        while group.waiting and self.budget > 0 and len(group.running) < self._kind.running_max:
+        while group.waiting and self.budget > 0 and len(group.running) < self.kind.running_max:
             key = group.waiting.popleft()
             is_early = key in group.failed and not group.failed[key].is_due(self.requests.node.now_ms())
             if key in group.due and not is_early:
@@ -211,6 +213,10 @@ class Job(Task):
         self.group = group
         self.machine = machine
         self.owed = self.held = 0.0
+
+    @property
+    def kind(self) -> JobKind:
+        return self._jobs.kind
 
     @property
     def log_time(self) -> int:
@@ -294,7 +300,7 @@ class Job(Task):
 
     def submit(self, command: Parts, share: float = 0.0) -> None:
         """`share`: the work that it causes. It stays `held`, or a slow group would apply that of many steps at once."""
-        assert self._is_admitted or self._jobs.growth is None, "growth is admitted before it is in the log"
+        assert self._is_admitted or self.kind.growth is None, "growth is admitted before it is in the log"
         self._is_admitted = False
         self._jobs.directory[self.group].submit(command)
         self._jobs.budget -= share

@@ -14,6 +14,7 @@ from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
 from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
+from node.session.forwarding import dead_lettering
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
 from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox
 from node.session.pending_requests import Script
@@ -34,7 +35,9 @@ def dead_letter_jobs(context: SessionContext) -> JobKind:
         return forwarder.run(job, outbox, job.defer)
 
     growth = Growth("forwarding the dead letters of", "consume or purge the queues that get them")
-    return JobKind(lambda machine: machine.with_dead_letters, forward, growth)
+    return JobKind(
+        lambda machine: machine.with_dead_letters, forward, growth, lambda: dead_lettering.IN_FLIGHT_MAX
+    )
 
 
 class LeaderTaskRunner(ControlLoop):
@@ -70,9 +73,9 @@ class LeaderTaskRunner(ControlLoop):
     def paused_jobs(self) -> dict[Growth, list[int]]:
         """The uids of the queues whose jobs wait for memory, for each kind that has any."""
         return {
-            jobs.growth: uids
+            jobs.kind.growth: uids
             for jobs in (self._backfills, *self._jobs)
-            if jobs.refused and jobs.growth and (uids := jobs.paused_queues())
+            if jobs.refused and jobs.kind.growth and (uids := jobs.paused_queues())
         }
 
     def on_turn(self) -> None:

@@ -6,8 +6,8 @@
 from typing import Final
 
 from node.broker.queues import commands
+from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import merge, skip_merge
-from node.broker.queues.streams.merging import next_window
 from node.control.jobs import Job, JobKind
 from node.session.pending_requests import Script
 
@@ -20,7 +20,7 @@ COPY_BYTES_MAX: Final = 1 << 20
 def merge_window(job: Job, uid: int) -> Script:
     stream = job.machine.stream(uid)
     assert stream is not None, "a merge is due in it"
-    window, records, size_bytes = next_window(stream)[0], list[bytes](), 0
+    window, records, size_bytes = merging.next_window(stream)[0], list[bytes](), 0
     for extent in window:
         try:
             found = commands.find((yield from job.read(extent.log_index)).data, *extent.run[1:4])
@@ -39,6 +39,10 @@ def merge_window(job: Job, uid: int) -> Script:
 
 
 MERGES: Final = JobKind(
-    lambda machine: machine.to_merge, merge_window, growth=None, running_max=IN_FLIGHT_MAX
+    lambda machine: machine.to_merge,
+    merge_window,
+    growth=None,
+    step_items_max=lambda: merging.WINDOW_WEIGHT // merging.EXTENT_WEIGHT,
+    running_max=IN_FLIGHT_MAX,
 )
 """A merge replaces many runs by one."""

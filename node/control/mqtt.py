@@ -5,17 +5,19 @@ die before it has changed the other.
 """
 
 from collections.abc import Mapping
+from functools import partial
 from itertools import chain
 
 from cluster.multiraft.directory import GroupDirectory
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
-from node.control.jobs import Job, JobKind
+from node.control.jobs import Growth, Job, JobKind
 from node.control.reconciler import SWEPT_PER_PASS
-from node.protocols.mqtt.session.publishing.wills import send_wills
+from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.service import MqttService
 from node.session.control_loop import Service
 from node.session.pending_requests import Script, Task
@@ -29,11 +31,14 @@ def will_jobs(service: MqttService) -> JobKind:
     """A shard has one job at a time, because the retained store knows only the last number of its wills."""
 
     def send(job: Job, _key: None) -> Script:
-        return send_wills(job, service, job.group, job.machine.state_of(MqttState).due_wills())
+        admit = partial(job.admit, urgency=Urgency.AWAITED)
+        return wills.send_wills(job, service, job.group, job.machine.state_of(MqttState).due_wills(), admit)
 
-    # A will replaces a session's state, and others wait behind it. Its fanout is counted where it is routed.
     return JobKind(
-        lambda machine: [None] if machine.state_of(MqttState).due_wills() else [], send, growth=None
+        lambda machine: [None] if machine.state_of(MqttState).due_wills() else [],
+        send,
+        Growth("sending a will with many subscribers to", "consume or purge the queues that get them"),
+        lambda: wills.BATCH_WILLS_MAX,
     )
 
 

@@ -17,7 +17,9 @@ class Scene:
         self.machine: Any = SimpleNamespace(due=list(due))
         self.damaged: set[int] = set()
         self.seen: list[object] = []
-        self.leader = LoneLeader(JobKind(lambda machine: machine.due, self._work, None), self._read)
+        self.leader = LoneLeader(
+            JobKind(lambda machine: machine.due, self._work, None, lambda: 1), self._read
+        )
 
     def _read(self, index: int) -> Entry:
         if index in self.damaged:
@@ -84,7 +86,7 @@ def test_jobs_with_a_cache_read_the_same_entries_once() -> None:
         yield from job.wait(Signal())
 
     leader = LoneLeader(
-        JobKind(lambda _: "abc", work, None, cached_bytes=2 * READ_BYTES_MAX),
+        JobKind(lambda _: "abc", work, None, lambda: 1, cached_bytes=2 * READ_BYTES_MAX),
         lambda index: read.append(index) or Entry(index, 1, 0, 0, bytes(READ_BYTES_MAX // 4)),
     )
     for _ in range(6):
@@ -107,7 +109,7 @@ def scanned(pauses: dict[str, int], steps: int) -> tuple[list[int], list[str]]:
         yield from job.wait(Signal())
 
     leader = LoneLeader(
-        JobKind(lambda _: pauses, work, None, cached_bytes=3_000),
+        JobKind(lambda _: pauses, work, None, lambda: 1, cached_bytes=3_000),
         lambda index: read.append(index) or Entry(index, 1, 0, 0, bytes(index % 3 * 500)),
     )
     for _ in range(steps):

@@ -85,7 +85,7 @@ def test_a_step_starts_a_bounded_number_of_jobs() -> None:
             yield from job.pause()
 
     leader, machine = (
-        LoneLeader(JobKind(lambda _: range(jobs.STARTS_PER_STEP_MAX + 1), script, None), print),
+        LoneLeader(JobKind(lambda _: range(jobs.STARTS_PER_STEP_MAX + 1), script, None, lambda: 1), print),
         QueueMachine(1),
     )
     leader.step(machine)

@@ -97,7 +97,7 @@ def test_job_that_fails_backs_off_and_holds_up_no_other() -> None:
 
     machine: Any = object()
     leader = LoneLeader(
-        JobKind(lambda _machine: ["bad", "good"], work, None, running_max=1), lambda _: machine
+        JobKind(lambda _machine: ["bad", "good"], work, None, lambda: 1, running_max=1), lambda _: machine
     )
     for _ in range(40):
         leader.step(machine)

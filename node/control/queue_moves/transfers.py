@@ -25,6 +25,7 @@ from node.broker.version import Capability
 from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.memory_reports import MemoryReports
+from node.control.queue_moves import copy_sender
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.copy_sender import CopySender, MessagesLost
 from node.control.queue_moves.disk_balance import room_for_copy
@@ -117,7 +118,13 @@ class Transfers:
         self._due_plans: dict[QueueMachine, dict[tuple[int, MovePlan], None]] = {}
         self._jobs = Jobs(
             # `CopyMemory` admits a copy as a whole, and by the room of its target's nodes alone.
-            JobKind(self._due_plans.__getitem__, self._run, growth=None, cached_bytes=CACHED_BYTES),
+            JobKind(
+                self._due_plans.__getitem__,
+                self._run,
+                growth=None,
+                step_items_max=lambda: copy_sender.STEP_RUNS_MAX,
+                cached_bytes=CACHED_BYTES,
+            ),
             context.requests,
             host.directory,
             context.memory,

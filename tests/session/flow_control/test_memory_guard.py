@@ -6,12 +6,15 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.broker.metadata.records import Scope
+from node.broker.queues.commands.costs import RUN_BYTES
 from node.broker.queues.mqtt.state import MqttState
+from node.management.view.node import NodeView
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
 from node.session.flow_control import charges, memory_guard
 from node.session.flow_control.memory_guard import CONNECTION_SHARE_DIVISOR, IDLE_MS, UNMEASURED_ROOM, Room
+from node.session.publishing import route_cache
 from tests.node.parts import context_of, health_of, memory_guard_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -234,6 +237,25 @@ def test_due_wills_are_decoded_by_bytes(monkeypatch: pytest.MonkeyPatch) -> None
         with_will(fleet, bytes(1_000))
     fleet.kill(1)
     assert (len(watcher.messages()), max(sizes) < 2_000) == (20, True)
+
+
+def test_wills_to_many_queues_wait_for_room_and_arrive_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(route_cache, "COSTLY_RUN_BYTES_MIN", 3 * RUN_BYTES)
+    monkeypatch.setattr(wills, "BATCH_TARGETS_MAX", 4)
+    fleet = Fleet(shards=1)
+    watchers = [fleet.persistent(name, node=2) for name in "abc"]
+    for each in watchers:
+        each.subscribe(("will", 1))
+    for number in range(5):
+        fleet.connect(will=wire.Will("will", b"%d" % number, qos=1))
+    raise_alarm(fleet, 2)
+    fleet.kill(1)
+    assert [each.messages() for each in watchers] == [[]] * 3
+    paused = [growth.work for core in fleet.cores.values() for growth in NodeView(core).paused_jobs()]
+    assert paused == ["sending a will with many subscribers to"]
+    del fleet.cores[1]
+    measure(fleet, 2, UNMEASURED_ROOM)
+    assert [sorted(each.messages()) for each in watchers] == [[("will", b"%d" % n) for n in range(5)]] * 3
 
 
 def test_long_filters_are_announced_in_pages(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,7 @@
 The retained store too takes each number once.
 """
 
-from collections.abc import Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -27,18 +27,23 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access.access_control import publish_error, reserved_topic_error
 from node.session.access.token_scopes import Identity
-from node.session.flow_control.charges import FANOUT
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
 from node.session.monitoring.firehose import Client
 from node.session.pending_requests import Script, Task
+from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.router import QueueMoving, TopicPlans
 
 BATCH_WILLS_MAX: Final = 128
 """Wills of a shard in flight. When a node dies, those of all its clients are due at once."""
 BATCH_BYTES_MAX: Final = 128 << 10
 """The same in bytes. Each is copied several times on its way, and a node may lead all shards."""
+BATCH_TARGETS_MAX: Final = 16_384
+"""The queues that the wills of a batch may reach together. The last will may exceed that."""
 RETRY_MS: Final = 100
+
+Admit = Callable[[int, int], bool]
+"""Gets one of the queues of a will, and charges the bytes that it takes in all. False: it must wait for room."""
 
 
 class _Will(NamedTuple):
@@ -49,22 +54,27 @@ class _Will(NamedTuple):
     payload: bytes
 
 
-def send_wills(task: Task, service: MqttService, shard: int, due: Iterable[DueWill]) -> Script:
+def send_wills(task: Task, service: MqttService, shard: int, due: Iterable[DueWill], admit: Admit) -> Script:
     """Send the first batch of them. It ends when the shard has removed the batch, or when that must be sent again."""
     batch = next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX))
-    if (yield from _publish(task, service, shard, batch)):
-        done = mqtt_commands.wills_done(batch[-1].number)
+    if last_number := (yield from _publish(task, service, shard, batch, admit)):
+        done = mqtt_commands.wills_done(last_number)
         yield from task.ask(shard, lambda request_id: done + commands.sync_point(request_id))
     else:
         yield from task.sleep(RETRY_MS)
 
 
-def _publish(task: Task, service: MqttService, shard: int, due: list[DueWill]) -> Generator[None, Any, bool]:
-    """False: send them again, as to a queue that has moved. A full queue refuses a will as it would any message."""
+def _publish(
+    task: Task, service: MqttService, shard: int, due: list[DueWill], admit: Admit
+) -> Generator[None, Any, int]:
+    """Returns the number up to which they are done. 0: send them again, as to a queue that has moved.
+
+    The batch ends where it has become costly. A full queue refuses a will as it would any message.
+    """
     yield from task.barrier()
     wills = list(_decoded(service, due))
     if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
-        return False
+        return 0
     retained = [will for will in wills if will.header.retain]
     for will in retained:
         store, source = service.shard_of(will.vhost), (shard, will.number)
@@ -73,13 +83,28 @@ def _publish(task: Task, service: MqttService, shard: int, due: list[DueWill]) -
         )
     for _ in retained:
         yield
-    awaited = [_route(task, service, shard, will, due[0].number) for will in wills]
-    has_moved = None in awaited
-    for _ in range(sum(filter(None, awaited))):
+    sent = awaited = targets = 0
+    has_moved = False
+    while sent < len(wills) and targets < BATCH_TARGETS_MAX:
+        will = wills[sent]
+        plans = TopicPlans(service.context.router, will.vhost, is_local=True)
+        if (plan := _plan(service, plans, will)) is None:
+            has_moved = True
+            break
+        if not plan.is_costly or admit(min(plan.uids), plan.run_bytes):
+            plans.count(will.header.topic, plan, 1)
+            awaited += _route(task, service, plan, will, source=(shard, due[0].number))
+            sent, targets = sent + 1, targets + len(plan.uids)
+        elif sent:
+            break
+        else:
+            yield from task.sleep(RETRY_MS)
+    for _ in range(awaited):
         has_moved |= (yield) is Rejection.MOVED
-    if not has_moved:
-        service.counters.wills += len(wills)
-    return not has_moved
+    if has_moved:
+        return 0
+    service.counters.wills += sent
+    return wills[sent].number - 1 if sent < len(wills) else due[-1].number
 
 
 def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
@@ -101,17 +126,23 @@ def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
             yield _Will(number, vhost, client_id, header._replace(published_ms=published_ms), payload)
 
 
-def _route(task: Task, service: MqttService, shard: int, will: _Will, low: int) -> int | None:
-    """Return how many replies will come. None: one of its queues is moving."""
-    header, plans = will.header, TopicPlans(service.context.router, will.vhost, is_local=True)
-    own = service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id))
+def _plan(service: MqttService, plans: TopicPlans, will: _Will) -> RoutePlan | None:
+    """None: one of its queues is moving."""
+    header, own = (
+        will.header,
+        service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id)),
+    )
     try:
-        plan = plans.plan(
+        return plans.plan(
             header.topic, partial(amqp_properties_of, header), own.uid if own else 0, is_current=True
         )
     except QueueMoving:
         return None
-    plans.count(header.topic, plan, 1)
+
+
+def _route(task: Task, service: MqttService, plan: RoutePlan, will: _Will, *, source: tuple[int, int]) -> int:
+    """`source` is the shard, and the lowest number that it has. Returns how many replies will come."""
+    header, (shard, low) = will.header, source
     if service.context.taps.open:
         show_to_taps(service.context.taps, will.vhost, header, [will.payload])
     packed = pack_records(header, [will.payload])
@@ -123,6 +154,4 @@ def _route(task: Task, service: MqttService, shard: int, will: _Will, low: int) 
         source_low=low,
         source_seq=will.number,
     )
-    if plan.is_costly:  # it does not wait, because it replaces a connection, and others wait behind it
-        service.context.memory.spend(FANOUT.plus(plan.run_bytes))
     return enqueue(task, plan, [packed], options)
