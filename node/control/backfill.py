@@ -3,14 +3,18 @@
 `handlers.reconfigure` has the reason. The leader replicates what it has read by the command `backfill`.
 """
 
+from collections import defaultdict
 from collections.abc import Generator
 from typing import Any, NamedTuple
 
 from node.broker.queues import commands
 from node.broker.queues.backfill_cost import StepForecast, growth_bytes, part_count_of
 from node.broker.queues.commands import EntryTraits
+from node.broker.queues.commands.admin import extend_expiries
 from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.handlers import reconfigure
+from node.broker.queues.state.runs import Run, expiry_of
+from node.broker.version import Capability
 from node.control.jobs import Growth, Job, JobKind
 from node.session.pending_requests import Script
 
@@ -39,7 +43,10 @@ def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
     """The queue's pending range is a part of the job's key, so the job ends as soon as its command has an effect."""
     uid = pending[0]
     while refused := _submit(job, uid, (yield from _read(job, uid))):
-        yield from _await_room(job, uid, *refused)
+        if _can_extend(job) and (request := job.machine.to_extend(uid, ENTRIES_MAX)):
+            yield from _extend_expiries(job, uid, request)
+        else:
+            yield from _await_room(job, uid, *refused)
     yield from job.sleep(RESUBMIT_MS)
 
 
@@ -71,10 +78,38 @@ def _submit(job: Job, uid: int, step: _Step) -> tuple[int, StepForecast] | None:
     if not job.admit(uid, step.size_bytes, Urgency.DEFERRABLE):
         queue = job.machine.stored_queues()[uid]
         forecast = StepForecast(queue, step.request, step.entry_traits)
-        if not job.admit(uid, step.size_bytes, forecast.urgency(queue, job.log_time)):
+        urgency = forecast.urgency(queue, job.log_time)
+        if not _can_extend(job) and any(map(expiry_of, step.request.runs)):
+            urgency = Urgency.ALWAYS  # as in the release that the group still follows
+        if not job.admit(uid, step.size_bytes, urgency):
             return step.size_bytes, forecast
     job.submit(commands.backfill(uid, step.request.revision, step.last, step.entry_traits), job.owed)
     return None
+
+
+def _can_extend(job: Job) -> bool:
+    return job.requests.node.has_version(job.group, Capability.EXPIRY_EXTENSIONS)
+
+
+def _extend_expiries(job: Job, uid: int, request: reconfigure.BackfillRequest) -> Script:
+    """One step of that. It sends only the commands of which a run would expire too early."""
+    expiring: defaultdict[tuple[int, int], list[Run]] = defaultdict(list)
+    for run in filter(expiry_of, request.runs):
+        expiring[run[:2]].append(run)
+    entry_traits = []
+    for index, command_offset in filter(expiring.__contains__, request.commands):
+        try:
+            entry = yield from job.read(index)
+        except KeyError:
+            continue  # nobody will get these messages
+        traits = request.read(entry.data, index, command_offset, entry.ts)
+        queue = job.machine.stored_queues()[uid]
+        if any(reconfigure.extended(queue, run, traits) != run for run in expiring[index, command_offset]):
+            entry_traits.append(traits)
+        del entry  # as in `_read`
+    yield from job.spend(_tick_budget_share(request.run_count))
+    job.admit(uid, 0, Urgency.ALWAYS)
+    yield from job.commit(extend_expiries(uid, request.revision, request.last, entry_traits))
 
 
 def _await_room(job: Job, uid: int, size_bytes: int, forecast: StepForecast) -> Script:

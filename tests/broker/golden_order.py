@@ -5,6 +5,7 @@ import random
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import EntryTraits, Parts, QueueConfig
+from node.broker.queues.commands.admin import extend_expiries
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -68,4 +69,16 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
         steps.append(commands.change_queue(1, uid, 1, second) + commands.backfill(uid, 1, index, [traits]))
     if rng.random() < 0.2:
         steps.append(commands.change_queue(1, uid, 2, encode_table(rules)))
-    return made + tuple(part for step in rng.sample(steps, 5) for part in step)
+    made += tuple(part for step in rng.sample(steps, 5) for part in step)
+    return (
+        made + _extension(uid + 3, ts, index, offset + sum(map(len, made)), records) if is_upgraded else made
+    )
+
+
+def _extension(uid: int, ts: int, index: int, offset: int, records: list[bytes]) -> Parts:
+    """A queue whose longer time to live goes ahead of its backfill."""
+    before, after = (encode_table({"x-message-ttl": ttl_ms}) for ttl_ms in (500, 5_000))
+    made = commands.create_queue(1, uid, QueueConfig(arguments=before).encode())
+    traits = EntryTraits(index, offset + sum(map(len, made)), ts, -1, ())
+    made += commands.enqueue(1, commands.pack_targets([uid]), COUNT, records)
+    return made + commands.change_queue(1, uid, 1, after) + extend_expiries(uid, 1, index, [traits])

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues import backfill_cost, commands
+from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering.kind import order_of
 from node.control import backfill
@@ -151,15 +151,28 @@ def test_longer_time_to_live_needs_no_room() -> None:
     assert (backlog.ready_count, backlog.alarm()) == (COUNT, None)
 
 
+@pytest.mark.parametrize("ttl", [{"message-ttl": 3_600_000}, {}])
+@pytest.mark.parametrize("before", [{}, {"message-deduplication": True}])
 def test_paused_backfill_lets_nothing_expire_by_a_former_time_to_live(
-    monkeypatch: pytest.MonkeyPatch,
+    before: dict[str, Any], ttl: dict[str, Any]
 ) -> None:
-    monkeypatch.setattr(backfill_cost, "EXPIRY_MARGIN_MS", 2_000)
-    backlog = Backlog({"message-ttl": 5_000})
-    backlog.set_policy(FAIR | {"message-ttl": 3_600_000})
-    assert backlog.alarm()
+    backlog = Backlog(before | {"message-ttl": 5_000})
+    backlog.set_policy(before | FAIR | ttl)
     backlog.api.alone.wait(120)
-    assert (backlog.ready_count, backlog.alarm()) == (COUNT, None)
+    assert backlog.machine.backfill_pending[backlog.record.uid][0] == 1
+    assert backlog.ready_count == COUNT and backlog.alarm()
+    backlog.guard.set_headroom(UNMEASURED_ROOM, [])
+    backlog.client.write(content(1, "q", b"again", headers={"x-deduplication-header": str(COUNT - 1)}))
+    backlog.wait()
+    assert (backlog.ready_count, backlog.alarm()) == (COUNT + (not before), None)
+
+
+def test_messages_of_a_paused_backfill_expire_by_their_longer_time_to_live() -> None:
+    backlog = Backlog({"message-ttl": 3_000})
+    backlog.set_policy(FAIR | {"message-ttl": 6_000}, ticks=80)
+    assert backlog.ready_count == COUNT
+    backlog.api.alone.wait(60)
+    assert backlog.ready_count == 0
 
 
 @pytest.mark.parametrize("arguments", [{}, {"x-fair-by": "routing-key"}])

@@ -1,8 +1,7 @@
 """What a step of a backfill adds to the memory of each replica, and whether it can wait for that.
 
 A step goes on without room if it reaches the next message of its queue, and that message cannot leave without it. The
-step after it has that right only when these messages have left, so a queue grows by one step at most. The exception
-is a step whose messages would soon expire by a former time to live. It goes on, because nothing brings them back.
+step after it has that right only when these messages have left, so a queue grows by one step at most.
 """
 
 from collections.abc import Sequence
@@ -18,15 +17,13 @@ from node.broker.queues.ordering.keys import by_key
 from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.ordering.selection import deliverable_count
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, Run, expiry_of, key_of
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, Run, expiry_of
 
 UNPACKED_RUNS: Final = 256
 UNPACKED_RUN_BYTES: Final = 256
 """About so many runs of a step may stay unpacked, at this size. The queues of a fanout no longer share them."""
 PARKED_LOW_COUNT: Final = 64
 """With fewer parked messages, a queue needs the next keys."""
-EXPIRY_MARGIN_MS: Final = 60_000
-"""So long before its old expiry, a message gets its longer time to live, whatever else its step adds."""
 
 
 def part_count_of(traits: EntryTraits) -> int:
@@ -54,17 +51,12 @@ class StepForecast:
             parts = with_current_traits(queue, run, one)
             return by_key(parts, one.keys, 0) if len(one.keys) >= run[FIRST] + run[COUNT] else parts
 
-        changed = {run: parts for run in request.runs if (parts := parts_of(run)) != [run]}
-        adds_state = any(
-            parts[1:] or key_of(parts[0]) != key_of(run) for run, parts in changed.items()
-        ) or any((one.keys and queue.settings.is_fair) or _has_new_ids(queue, one) for one in entry_traits)
-        old_expiries = [expiry_of(run) for run, parts in changed.items() if _outlives(parts[0], run)]
-        if old_expiries:
-            self._own_urgency = Urgency.AWAITED if adds_state else Urgency.ALWAYS
-        else:
-            self._own_urgency = Urgency.DEFERRABLE if adds_state or changed else Urgency.ALWAYS
+        changes_runs = any(parts_of(run) != [run] for run in request.runs)
+        has_new_state = any(
+            (one.keys and queue.settings.is_fair) or _has_new_ids(queue, one) for one in entry_traits
+        )
+        self._own_urgency = Urgency.DEFERRABLE if has_new_state or changes_runs else Urgency.ALWAYS
         expiries = [expiry_of(parts_of(run)[0]) for run in _awaiting_heads(queue) if run[:2] in by_command]
-        expiries += [max(each - EXPIRY_MARGIN_MS, 1) for each in old_expiries]
         self._due_ts = min(filter(None, expiries), default=0)
         self._last = request.last
         self._counts = _counts(queue)
@@ -106,10 +98,6 @@ def _has_new_ids(queue: Queue, traits: EntryTraits) -> bool:
     if not digest or queue.unique_ids is None:
         return False
     return next(queue.unique_ids.holders(digest), (0,))[LOG_INDEX] != traits.index
-
-
-def _outlives(new: Run, old: Run) -> bool:
-    return expiry_of(old) > 0 and not 0 < expiry_of(new) <= expiry_of(old)
 
 
 def _awaiting_heads(queue: Queue) -> list[Run]:

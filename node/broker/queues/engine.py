@@ -228,13 +228,17 @@ class Engine:
     def sweep(self) -> Steps[None]:
         """Free the unique ids of messages that have left in bulk. No command may run before that.
 
-        Also free the pooled ids that all queues have forgotten. That must be done by the end of the entry.
+        Also free the pooled ids that all queues have forgotten. That must be done by the end of the entry. And rebuild
+        the indexes that are mostly stale.
         """
         if self.id_pool.released:
             yield from self.id_pool.sweep()
         while self.exit_observers.unswept_queue_uids:
             queue = self.stored.get(self.exit_observers.unswept_queue_uids.popitem()[0])
-            if queue is not None and (ids := queue.unique_ids) is not None:
+            if queue is None:
+                continue
+            yield from queue.kind.reindex(queue)
+            if (ids := queue.unique_ids) is not None:
                 before = ids.count
                 yield from queue.sweep_unique_ids()
                 self.unsaved_runs += before - ids.count

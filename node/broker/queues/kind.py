@@ -214,6 +214,10 @@ class Kind(Generic[Q, E]):
     def on_backfilled(self, queue: Q, now: int) -> None:
         """Called after each step."""
 
+    def reindex(self, queue: Q) -> Steps[None]:
+        """Build the indexes anew that are missing or mostly stale. That changes no decision."""
+        yield from ()
+
     # --- checksums and rows ---
 
     def checksum_numbers(self) -> tuple[int, ...]:

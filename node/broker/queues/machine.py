@@ -590,6 +590,10 @@ class QueueMachine:
         """Return what the leader must read next for a queue that is in `backfill_pending`."""
         return reconfigure.next_backfill(self._queues[uid], entries_max)
 
+    def to_extend(self, uid: int, entries_max: int) -> BackfillRequest | None:
+        """The same for `commands.admin.extend_expiries`. None: nothing is left to do."""
+        return reconfigure.next_extension(self._queues[uid], entries_max)
+
     def arguments_of(self, uid: int) -> tuple[bytes, int] | None:
         """The effective arguments of a queue, encoded, and their revision. None: the queue is not here."""
         queue = self._queues.get(uid)

@@ -2,16 +2,20 @@
 
 import pytest
 
+from cluster.replication.state_machine import ApplyContext
+from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.ordering import fair_order
+from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.state import returned, sorted_records
 from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.driver import Driver, config, enqueue_with, records_of
 from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.counting import counted
 from tests.sim.checks.memory import Scale
 
 Q, WORKER = 7, 1
@@ -111,6 +115,35 @@ def test_keys_take_the_same_turns_however_few_have_a_rank(monkeypatch):
         turns.append(records_of(effects, 2))
     assert turns[0] == turns[1]
     assert len(set(turns[0][:100])) == 100
+
+
+def longest_step(driver, command):
+    """Its share of the command's work."""
+    data, lines = b"".join(command), []
+    steps = driver.machine.apply_in_steps(ApplyContext(driver.index + 1, driver.ts + 1, 1), data, 0)
+    while True:
+        with counted() as work:
+            has_ended = next(steps, True)
+        lines.append(work.lines)
+        if has_ended:
+            return max(lines) / sum(lines)
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (KINDS["ordered"], {"x-fair-by": "routing-key", "x-order-by": "routing-key"}),
+        (FAIR, {"x-fair-by": "routing-key", "x-max-length": JOBS // 3}),
+    ],
+    ids=["new", "stale"],
+)
+def test_index_of_returned_messages_is_built_in_steps(before, after, monkeypatch):
+    monkeypatch.setattr(fair_order, "BLOCK_RUNS", 32)
+    monkeypatch.setattr(fair_order, "STALE_ITEMS_ALLOWED", 0)
+    driver = returned_backlog(before)
+    assert longest_step(driver, commands.change_queue(1, Q, 1, encode_table(after))) < 0.5
+    order = order_of(driver.machine.stored_queues()[Q])
+    assert order._returned.count == driver.machine.counts(Q)[0]
 
 
 def test_checkpoint_writes_only_the_blocks_that_have_changed():

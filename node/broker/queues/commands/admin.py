@@ -38,6 +38,8 @@ USER_NAME_BYTES_MAX = 255
 
 DELETE = struct.Struct(">QQB")
 CHANGE_STRUCT = struct.Struct(">QQQ")
+ONLY_EXPIRIES_BIT = 1 << 63
+"""In the last entry of a backfill; see `extend_expiries`."""
 BACKFILL_STRUCT = struct.Struct(">QQQ")
 ENTRY_TRAITS = struct.Struct(">QIQqI")
 HAS_TIMES = 1 << 31
@@ -179,6 +181,11 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
         if one.unique_ids:
             parts += [U32.pack(len(one.unique_ids)), *map(pack_blob, one.unique_ids)]
     return frame(CommandKind.BACKFILL, b"".join(parts))
+
+
+def extend_expiries(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTraits]) -> Parts:
+    """Like `backfill`, but it only lets messages live longer, and they stay pending (`Behaviour.RELEASE_1_2`)."""
+    return backfill(uid, revision, last | ONLY_EXPIRIES_BIT, entry_traits)
 
 
 def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:

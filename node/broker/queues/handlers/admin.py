@@ -6,6 +6,7 @@ from node.broker.effects import QueueState, Rejection
 from node.broker.queue_arguments import without_dormant
 from node.broker.queues.commands.admin import (
     CHANGE_STRUCT,
+    ONLY_EXPIRIES_BIT,
     decode_backfill,
     decode_create_queue,
     decode_delete_queue,
@@ -44,11 +45,11 @@ def create_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end
     engine.effects.reply(meta, request_id)
 
 
-def change_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def change_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     request_id, uid, revision, arguments = decode_head(CHANGE_STRUCT, data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision > queue.revision:
-        _change_arguments(engine, queue, revision, arguments, meta)
+        yield from _change_arguments(engine, queue, revision, arguments, meta)
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
@@ -68,7 +69,7 @@ def upgrade_queues(engine: Engine, meta: ApplyContext) -> Steps[None]:
         if queue.config is current or not queue.config.awaits_upgrade(engine.version):
             current = queue.config
         else:
-            _upgrade(engine, queue, meta)
+            yield from _upgrade(engine, queue, meta)
         if number % STEP_QUEUES_MAX == 0:
             yield
 
@@ -82,19 +83,19 @@ def _mark_consumers_without_acks(engine: Engine, queue: Queue) -> None:
             engine.dirty.touch(queue.uid)
 
 
-def _upgrade(engine: Engine, queue: Queue, meta: ApplyContext) -> None:
+def _upgrade(engine: Engine, queue: Queue, meta: ApplyContext) -> Steps[None]:
     """Only the metadata knows whether arguments are dormant. If they are not, the reconciler sends them again."""
     stored = queue.config.arguments
     may_be_dormant = queue.config.arguments_version < Behaviour.RELEASE_1_1 <= engine.version
     arguments = without_dormant(stored) if may_be_dormant else stored
     revision = queue.revision if arguments == stored else queue.revision - 1
     # Only the header of a revised queue stores a pending backfill.
-    _change_arguments(engine, queue, max(revision, 1), arguments, meta)
+    yield from _change_arguments(engine, queue, max(revision, 1), arguments, meta)
 
 
 def _change_arguments(
     engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: ApplyContext
-) -> None:
+) -> Steps[None]:
     before = queue.settings
     engine.queue_changes += 1
     reconfigure.change(
@@ -112,20 +113,24 @@ def _change_arguments(
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     elif queue.settings.is_unique:  # a purge could not free the ids of read-ahead at once
         engine.effects.recall(queue.consumers.reading_ahead, needs_reply=False)
-    _on_reconfigured(engine, queue)
+    yield from _on_reconfigured(engine, queue)
 
 
-def backfill(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def backfill(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     uid, revision, last, entry_traits = decode_backfill(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision == queue.revision:
-        reconfigure.backfill(queue, last, entry_traits)
-        queue.kind.on_backfilled(queue, meta.ts)
+        if last >= ONLY_EXPIRIES_BIT and engine.version >= Behaviour.RELEASE_1_2:
+            reconfigure.extend_expiries(queue, last - ONLY_EXPIRIES_BIT, entry_traits)
+        else:
+            reconfigure.backfill(queue, last, entry_traits)
+            queue.kind.on_backfilled(queue, meta.ts)
         engine.unsaved_runs += len(entry_traits)
-        _on_reconfigured(engine, queue)
+        yield from _on_reconfigured(engine, queue)
 
 
-def _on_reconfigured(engine: Engine, queue: Queue) -> None:
+def _on_reconfigured(engine: Engine, queue: Queue) -> Steps[None]:
+    yield from queue.kind.reindex(queue)
     if not queue.outbox.run_count:
         engine.with_dead_letters.pop(queue.uid, None)
     if queue.backfill_pending[1]:

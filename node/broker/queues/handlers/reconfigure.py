@@ -5,6 +5,9 @@ computed when it arrived: its time of expiry, its key, and the size of its bodie
 needs the messages' entries, which the machine cannot read. So the queue records up to which entry a backfill is
 pending. The leader reads these entries (`node.control.backfill`), and replicates what it finds by the command
 `backfill`. Until then a message follows the old settings.
+
+A backfill may have to wait for memory, and no message must expire by a former time to live meanwhile. So the leader
+then goes through the rest with `extend_expiries`, which takes no memory because it cuts no run.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -32,6 +35,7 @@ from node.broker.queues.state.runs import (
     SIZE,
     TRAITS,
     Run,
+    expiry_of,
     size_of,
     with_traits,
 )
@@ -85,7 +89,7 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
     before = queue.settings
     if config.arguments != queue.config.arguments:
         queue.used_ts = meta.ts  # x-expires counts from here
-    queue.revision = revision
+    queue.revision, queue.backfill_floors = revision, None
     queue.use(config)
     settings = queue.settings
     has_messages = (
@@ -117,9 +121,18 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
         queue.enforce_delivery_limit(meta.ts)
 
 
-def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:
+def next_extension(queue: Queue, entries_max: int) -> BackfillRequest | None:
+    """Like `next_backfill`, for `extend_expiries`. None: no pending message needs that."""
+    done = queue.backfill_floors.extended_index if queue.backfill_floors else 0
+    if not queue.is_timed or done >= queue.backfill_pending[1]:
+        return None
+    request = next_backfill(queue, entries_max, after=done)
+    return request._replace(has_sizes=False, order_by="", needs_unique_ids=False)
+
+
+def next_backfill(queue: Queue, entries_max: int, *, after: int = 0) -> BackfillRequest:
     """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
-    first, last = queue.backfill_pending
+    first, last = max(queue.backfill_pending[0], after + 1), queue.backfill_pending[1]
     named = [run for run in queue.unpacked_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
     work = [run[LOG_INDEX] for run in named]  # for each run's worth of it, the entry that causes it
     floors = sorted(_block_index_floors(queue, first).items(), key=itemgetter(1))
@@ -210,7 +223,51 @@ def _rewrite_traits(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rek
             with_ids.extend(parts)
         return parts
 
-    indexes = sorted({index for index, _ in by_command})
+    step, held = _rewrite_runs(queue, entry_traits, recompute)
+    if queue.unique_ids is not None:  # before the history, whose messages have left
+        for run in sorted(with_ids):
+            backfill_ids(queue.unique_ids, run, by_command[run[:2]].unique_ids)
+        for consumer, runs in held:
+            queue.hand_out(consumer, runs)
+        if queue.settings.frees_ids_at_delivery:
+            queue.suspend_ids([run for run in with_ids if run[RETURNS]], is_suspended=True)
+    queue.kind.rewrite(step)
+
+
+def extend_expiries(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> None:
+    """Let each run live as long as any of its messages would by the current settings. Nothing else changes."""
+    by_command = {(one.index, one.command_offset): one for one in entry_traits}
+
+    def extend(run: Run) -> list[Run]:
+        if run[:2] not in by_command or (later := extended(queue, run, by_command[run[:2]])) == run:
+            return [run]
+        if queue.unique_ids is not None:
+            queue.unique_ids.update_expiry(later)
+        return [later]
+
+    if not queue.backfill_pending[1]:
+        return
+    if entry_traits:
+        _rewrite_runs(queue, entry_traits, extend)
+    queue.backfill_floors = queue.backfill_floors or BackfillFloors()
+    queue.backfill_floors.extended_index = last
+
+
+def extended(queue: Queue, run: Run, entry: EntryTraits) -> Run:
+    """The run with the last time of expiry that the current settings give to its messages, if that is later."""
+    if not (before := expiry_of(run)):
+        return run
+    expiries = [expiry_of(part) for part in with_current_traits(queue, run, entry)]
+    priority, _, size = run[TRAITS]
+    traits = (priority, max(before, *expiries) if all(expiries) else 0, size)
+    return with_traits(run, traits if traits != PLAIN_TRAITS else PLAIN_TRAITS)
+
+
+def _rewrite_runs(
+    queue: Queue, entry_traits: Sequence[EntryTraits], recompute: RecomputeTraits
+) -> tuple[BackfillStep, list[tuple[Consumer, list[Run]]]]:
+    """Those that are ready, delayed or held. Returns the step, and the result of `_backfill_held`."""
+    indexes = sorted({one.index for one in entry_traits})
     first, last, stored_bytes = indexes[0], indexes[-1], queue.stored_bytes
     step = BackfillStep(recompute, first, last, _block_index_floors(queue, first))
     for front in queue.ready_sources:
@@ -220,15 +277,7 @@ def _rewrite_traits(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rek
         queue.mark_undelayed(run, due)
         for part in recompute(run):
             queue.delay(part, due)
-    held = _backfill_held(queue, recompute, first, last)
-    if queue.unique_ids is not None:  # before the history, whose messages have left
-        for run in sorted(with_ids):
-            backfill_ids(queue.unique_ids, run, by_command[run[:2]].unique_ids)
-        for consumer, runs in held:
-            queue.hand_out(consumer, runs)
-        if queue.settings.frees_ids_at_delivery:
-            queue.suspend_ids([run for run in with_ids if run[RETURNS]], is_suspended=True)
-    queue.kind.rewrite(step)
+    return step, _backfill_held(queue, recompute, first, last)
 
 
 def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]:

@@ -12,7 +12,7 @@ from itertools import chain, filterfalse, islice
 from sys import getsizeof
 from typing import Final
 
-from cluster.replication.steps import Steps, finish
+from cluster.replication.steps import Steps
 from node.broker.queues.ordering import key_order
 from node.broker.queues.ordering.key_order import KeyOrder, MessagePlace, Source
 from node.broker.queues.ordering.limits import Limits
@@ -81,10 +81,11 @@ class FairOrder(KeyOrder):
     # --- what happens to messages ---
 
     def _index_ready(self, queue: Queue) -> Steps[None]:
+        self._clear_indexes(self._ranks.cursors)
         self._schedule_keys(self.parked.by_key.keys)
         returned = chain(*[lane.returned for lane in queue.in_order])
         while runs := list(islice(returned, BLOCK_RUNS)):
-            self.returned(runs)
+            self._index_returned(runs)
             yield
 
     def begin_serving(
@@ -157,8 +158,11 @@ class FairOrder(KeyOrder):
         if self.is_counting:
             if self.is_ordered:
                 super().returned(runs)
-            self._returned.add(runs)
-            self._schedule_keys(set(map(key_of, runs)).difference(self._ranks.by_key))
+            self._index_returned(runs)
+
+    def _index_returned(self, runs: list[Run]) -> None:
+        self._returned.add(runs)
+        self._schedule_keys(set(map(key_of, runs)).difference(self._ranks.by_key))
 
     def _list(self, key: int) -> None:
         self._schedule_keys((key,))
@@ -186,7 +190,7 @@ class FairOrder(KeyOrder):
         if not (queue.ready_count or self.busy):
             self._clear_indexes(self._ranks.cursors)
             return
-        (ranks, heap, cursors), refills = self._ranks, self._refills
+        (ranks, heap, _), refills = self._ranks, self._refills
         while refills.count and (due := refills.take_below(_REFILL.pack(self._limits.now_ns + 1, 0))):
             self._schedule_keys([key for _, key in _REFILL.iter_unpack(due)])
         if not ranks:  # an emptied dict keeps its room
@@ -197,8 +201,8 @@ class FairOrder(KeyOrder):
         valid = len(self.parked.by_key) + 2 * sum([lane.returned.run_count for lane in queue.in_order])
         indexed = len(ranks) + refills.count + self._unranked.count + self._returned.count
         if indexed > 2 * valid + STALE_ITEMS_ALLOWED:
-            self._clear_indexes(cursors)
-            finish(self._index_ready(queue))
+            self.must_reindex = True
+            queue.observer.exit_observers.unswept_queue_uids[queue.uid] = None
 
     # --- whose turn it is ---
 

@@ -54,12 +54,13 @@ class KeyOrder:
             Without order, it is always a dict.
         since: when the present message of a key was first delivered. It stays while that message is ready again.
         is_counting: the queue has keys, and knows those of all messages that are out. If not, it counts none.
+        must_reindex: the indexes of the ready messages are missing or mostly stale. It is false between commands.
         parks_ahead: it parks messages even while no consumer has credit; see `lane_to_park`.
     """
 
     __slots__ = (
-        "_free_key_heap", "_keys_in_heap", "_released_keys", "busy", "is_counting", "is_ordered", "parked",
-        "rekeying", "since",
+        "_free_key_heap", "_keys_in_heap", "_released_keys", "busy", "is_counting", "is_ordered",
+        "must_reindex", "parked", "rekeying", "since",
     )  # fmt: skip
     parks_ahead: ClassVar[bool] = False
 
@@ -68,6 +69,7 @@ class KeyOrder:
         self.busy: ByKey = {}
         self.since: ByKey = {}
         self.is_ordered, self.is_counting, self.rekeying = is_ordered, False, KeyBackfill.DONE
+        self.must_reindex = False
         self._free_key_heap: list[tuple[int, int]] = []  # a heap of (position, key)
         self._keys_in_heap: set[int] = set()  # its keys
         self._released_keys: dict[int, None] = {}  # keys whose message has left; empty between commands
@@ -76,14 +78,19 @@ class KeyOrder:
     def is_rekeying(self) -> bool:
         return self.rekeying is not KeyBackfill.DONE
 
-    def index(self, queue: Queue) -> Steps[None]:
-        """Begin to count, and build what is not stored."""
-        self.is_counting, busy = True, dict[int, int]()
+    def begin_counting(self, queue: Queue) -> None:
+        """`reindex` must follow before the queue is served."""
+        self.is_counting, self.must_reindex, busy = True, True, dict[int, int]()
         loops.count_keys(busy, queue.outstanding_runs(with_retries=self.is_ordered), 1)
         self.busy = busy
-        yield from self._index_ready(queue)
-        if self.is_ordered:
-            self._pack_keys(queue)
+
+    def reindex(self, queue: Queue) -> Steps[None]:
+        """Build what is not stored, if that is due."""
+        if self.must_reindex:
+            yield from self._index_ready(queue)
+            self.must_reindex = False
+            if self.is_ordered:
+                self._pack_keys(queue)
 
     def _index_ready(self, queue: Queue) -> Steps[None]:
         yield
@@ -244,7 +251,7 @@ class KeyOrder:
         return {}
 
     def restore_cursors(self, cursors: dict[int, int]) -> None:
-        """Call this before `index`."""
+        """Call this before `reindex`."""
 
 
 def awaits_backfill(queue: Queue, run: Run) -> bool:

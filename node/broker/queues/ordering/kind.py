@@ -3,7 +3,7 @@
 from itertools import chain, islice
 
 from cluster.replication.state_machine import ApplyContext
-from cluster.replication.steps import Steps, finish
+from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow
 from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
@@ -131,15 +131,18 @@ class KeyedKind(FifoKind):
 
     def count_keys(self, queue: Queue, now: int) -> None:
         """Once the messages that are out have their keys, they make them busy."""
-        finish(self._index_keys(queue))
+        self._begin_counting(queue)
         if self.order.is_ordered:
             for key in self.order.busy:
                 self.order.since.setdefault(key, now)
 
-    def _index_keys(self, queue: Queue) -> Steps[None]:
+    def _begin_counting(self, queue: Queue) -> None:
         self.order.is_counting = False
         if queue.settings.key_by and self.order.rekeying in (KeyBackfill.DONE, KeyBackfill.AHEAD):
-            yield from self.order.index(queue)
+            self.order.begin_counting(queue)
+
+    def reindex(self, queue: Queue) -> Steps[None]:
+        return self.order.reindex(queue)
 
     def inherit_key_state(self, before: KeyOrder) -> None:
         order = self.order
@@ -161,7 +164,8 @@ class KeyedKind(FifoKind):
 
     def restore_blocks(self, queue: Queue) -> Steps[None]:
         yield from rows.restore(queue, self.order, self.limits)
-        yield from self._index_keys(queue)
+        self._begin_counting(queue)
+        yield from self.reindex(queue)
 
 
 def order_of(queue: Queue | None) -> KeyOrder | None:

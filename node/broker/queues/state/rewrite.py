@@ -14,11 +14,16 @@ _NO_INDEX: Final = 1 << 64
 
 
 class BackfillFloors:
-    """For each block, a log index before which it has nothing left to backfill. It is a cache, and not saved."""
+    """For each block, a log index before which it has nothing left to backfill. It is a cache, and not saved.
 
-    __slots__ = ("_first_pending_index", "_floor_by_block")
+    Attributes:
+        extended_index: up to this entry, `extend_expiries` has followed the present settings.
+    """
+
+    __slots__ = ("_first_pending_index", "_floor_by_block", "extended_index")
 
     def __init__(self) -> None:
+        self.extended_index = 0
         self._floor_by_block: dict[bytes, int] = {}
         self._first_pending_index = 0
 
