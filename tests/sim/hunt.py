@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from node.session.forwarding import dead_lettering
 from tests.cluster import upgrade_mutants, upgrades
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
@@ -51,6 +52,7 @@ from tests.sim.mutants import (
     streams,
     tracing,
     unique,
+    work,
 )
 from tests.sim.rollbacks import story
 from tests.sim.run import Run
@@ -95,6 +97,8 @@ MUTANTS = {
     "limits": delivery_limits.MUTANTS,
     "unique": unique.MUTANTS,
     "window": dedup.MUTANTS,
+    "steps": work.MUTANTS,
+    "job-steps": work.JOB_MUTANTS,
     "returns": returns.MUTANTS,
     "replays": replay.REPEATED_REPLAY_MUTANTS,
     "expiry": released.EXPIRY_MUTANTS,
@@ -170,6 +174,13 @@ def _relay_failure(seed: int) -> str:
     return run.execute().failure
 
 
+def _job_step_failure(seed: int) -> str:
+    """Few dead letters may be in flight, so that those which expire together are more."""
+    run = swarm.staged(seed, {"TTL", "stranded letters"})
+    run.limits.constants.append((dead_lettering, "IN_FLIGHT_MAX", 1))
+    return run.execute().failure
+
+
 def _core_failure(seed: int) -> str:
     simulation = Simulation(seed)
     try:
@@ -190,6 +201,8 @@ RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
     "unique": _failure_with("unique jobs"),
     "window": _failure_with("dedup window"),
+    "steps": _failure_with("wide fanouts", "policies"),
+    "job-steps": _job_step_failure,
     "returns": _failure_with("delivery limit"),
     "replays": _failure_with("replay", "calm"),
     "expiry": _failure_with("queue expiry"),

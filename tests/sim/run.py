@@ -29,6 +29,7 @@ from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
 from tests.sim.checks.relay import RelayChecks
 from tests.sim.checks.takeovers import Takeovers
+from tests.sim.checks.work import WorkChecks
 from tests.sim.clients.actors import Actor, Consumer, Publisher, QueueCreator
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import is_deletion
@@ -164,11 +165,13 @@ class Run:
 
     def execute(self, *, keep_trace: bool = False) -> Report:
         """Run; a violation, or an exception of the broker, ends up in the report."""
-        report = Report(self.seed)
+        report, work = Report(self.seed), WorkChecks()
         if self.is_calm:
             self.calm_checks = calm.CalmChecks(self)
             self.parts.insert(-1, self.calm_checks)
-        with self.limits.applied(), self.takeovers.watching(), relay.watching(self), ExitStack() as patches:
+        with self.limits.applied(), ExitStack() as patches:
+            for watching in (self.takeovers.watching(), relay.watching(self), work.watching()):
+                patches.enter_context(watching)
             for part in self.parts:
                 patches.enter_context(part.patches())
             self.cluster = SimCluster(
@@ -191,6 +194,8 @@ class Run:
                 self.world.trace = deque(self.world.trace)
             try:
                 self._execute()
+                patches.close()
+                work.check()
             except Exception as error:  # whatever it is, the seed is worth keeping
                 report.failure = str(error)
                 if not isinstance(error, Violation):
