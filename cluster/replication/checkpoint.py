@@ -36,6 +36,11 @@ def changed_rows(state: GroupState) -> list[Row]:
     return _take_own_rows(state) + _prefixed(state.machine.checkpoint(full=False))
 
 
+def all_rows(state: GroupState) -> list[Row]:
+    """Like `all_rows_by_step`, at once."""
+    return [row for rows in all_rows_by_step(state) for row in rows]
+
+
 def all_rows_by_step(state: GroupState) -> Iterator[list[Row]]:
     """The caller must replace the rows in the store by them. The state must not change meanwhile."""
     yield from map(_prefixed, state.machine.all_rows_by_step())

@@ -3,7 +3,6 @@
 `handlers.reconfigure` has the reason. The leader replicates what it has read by the command `backfill`.
 """
 
-from collections import defaultdict
 from collections.abc import Generator
 from typing import Any, NamedTuple
 
@@ -13,7 +12,6 @@ from node.broker.queues.commands import EntryTraits
 from node.broker.queues.commands.admin import extend_expiries
 from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.handlers import reconfigure
-from node.broker.queues.state.runs import Run, expiry_of
 from node.broker.version import Capability
 from node.control.jobs import Growth, Job, JobKind
 from node.session.pending_requests import Script
@@ -79,7 +77,7 @@ def _submit(job: Job, uid: int, step: _Step) -> tuple[int, StepForecast] | None:
         queue = job.machine.stored_queues()[uid]
         forecast = StepForecast(queue, step.request, step.entry_traits)
         urgency = forecast.urgency(queue, job.log_time)
-        if not _can_extend(job) and any(map(expiry_of, step.request.runs)):
+        if not _can_extend(job) and step.request.expiring_runs():
             urgency = Urgency.ALWAYS  # as in the release that the group still follows
         if not job.admit(uid, step.size_bytes, urgency):
             return step.size_bytes, forecast
@@ -93,9 +91,7 @@ def _can_extend(job: Job) -> bool:
 
 def _extend_expiries(job: Job, uid: int, request: reconfigure.BackfillRequest) -> Script:
     """One step of that. It sends only the commands of which a run would expire too early."""
-    expiring: defaultdict[tuple[int, int], list[Run]] = defaultdict(list)
-    for run in filter(expiry_of, request.runs):
-        expiring[run[:2]].append(run)
+    expiring = request.expiring_runs()
     entry_traits = []
     for index, command_offset in filter(expiring.__contains__, request.commands):
         try:

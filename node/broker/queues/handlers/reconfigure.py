@@ -77,6 +77,13 @@ class BackfillRequest(NamedTuple):
     needs_unique_ids: bool = False
     runs: Sequence[Run] = ()
 
+    def expiring_runs(self) -> dict[tuple[int, int], list[Run]]:
+        """Those with a time of expiry, by their commands."""
+        by_command: dict[tuple[int, int], list[Run]] = {}
+        for run in filter(expiry_of, self.runs):
+            by_command.setdefault(run[:2], []).append(run)
+        return by_command
+
     def read(self, data: bytes, index: int, command_offset: int, ts: int) -> EntryTraits:
         """Read one of the commands from its entry."""
         traits = read_traits(data, index, command_offset, ts, has_sizes=self.has_sizes)
