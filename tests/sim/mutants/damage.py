@@ -41,7 +41,7 @@ def damaged_checkpoint_costs_the_replica(patch: Patch) -> None:
 
 
 def rewrite_has_only_the_changed_rows(patch: Patch) -> None:
-    patch.setattr(checkpoint, "all_rows", checkpoint.changed_rows)
+    patch.setattr(checkpoint, "all_rows_by_step", lambda state: iter([checkpoint.changed_rows(state)]))
 
 
 def damaged_stores_wait_for_each_other(patch: Patch) -> None:
