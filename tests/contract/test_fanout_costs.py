@@ -98,6 +98,18 @@ def test_client_that_is_gone_does_not_wait_for_the_end_of_an_alarm(broker: Broke
     assert (stored(broker), pressure_of(broker.cores[1]).pending_bytes) == (0, 0)
 
 
+def test_client_that_is_gone_does_not_refill_what_is_freed_during_an_alarm(broker: Broker) -> None:
+    publisher = broker.client()
+    leave_room(broker, 1_000)
+    assert publisher.publish(count=41) is WAITING
+    publisher.hang_up()
+    set_alarm(broker, Health.LOW_ON_MEMORY)
+    leave_room(broker, 1_000)
+    broker.wait(1_500)
+    assert stored(broker) < 41
+    assert pressure_of(broker.cores[1]).pending_bytes == 0
+
+
 @TRANSACTIONAL
 def test_commit_waits_for_room(broker: Broker) -> None:
     worker = forwarding(broker)

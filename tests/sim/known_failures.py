@@ -16,12 +16,7 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {
-    Case("swarm", "safety", 341): KnownFailure(
-        "alarm outlasts its remedy",
-        "connections keep their memory during the alarm after their clients have gone; the reason is not known",
-    ),
-}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {}
 
 
 def surprise(case: Case, failure: str) -> str:

@@ -75,11 +75,13 @@ def await_room(task: Task, session: ClientSession) -> Script:
 
     Raises:
         ResourceError: the room is used up. A request of the HTTP API must get an answer, and a client that is gone must
-            not keep its deliveries and queues, which may hold the memory.
+            not keep its deliveries and queues, which may hold the memory. Nor may it refill what an operator frees
+            during an alarm, because nobody can close its connection.
     """
     context, guard = session.context, session.context.memory
     while not guard.has_room(FANOUT):
-        if (session.ended or session.kind is HTTP_API) and guard.is_exhausted(FANOUT, is_urgent=True):
+        is_exhausted = guard.is_exhausted(FANOUT, is_urgent=True) or (session.ended and guard.is_low(FANOUT))
+        if is_exhausted and (session.ended or session.kind is HTTP_API):
             text = f"low on memory: no room for a {FANOUT.what}, so it is not stored; {REMEDY}"
             session.log(text)
             raise ResourceError(text)
