@@ -29,6 +29,7 @@ from node.storage.journal.journal import SEGMENTS
 from node.storage.lmdb import schema
 from node.storage.lmdb.row_checks import RowChecks, has_entries, piece_of
 from node.storage.lmdb.structure import (
+    MAIN,
     START_WORK_MAX,
     USED,
     BrokenStructure,
@@ -152,7 +153,12 @@ class _Search:
                 if not fault.may_be_cured_by(bit):
                     continue
                 checks = RowChecks(trees := self._trees(bit, taken_page))
-                hit = [leaf for leaf in trees.walk(fault.route) if leaf.route == fault.route]
+                # With the main table, or a bit that makes an empty table no table would cure any fault of it.
+                hit = [
+                    leaf
+                    for leaf in trees.walk(fault.route)
+                    if leaf.route == fault.route or leaf.table == MAIN
+                ]
                 if all(checks.is_intact(leaf.table, cell) for leaf in hit for cell in leaf.cells):
                     deque((trees := self._trees(bit)).walk(), maxlen=0)
                     if 0 not in trees.owners:
