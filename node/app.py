@@ -313,6 +313,7 @@ class Node:
             memory_limit=self._memory_limit,
             out_of_memory=self._out_of_memory,
             holders=self._memory_holders,
+            on_failure=self._fail,
         )
         self._links.follow_memory_limit(self._memory_limit.size_bytes)
         self._memory_limit.followers += (self._on_memory_limit, self._links.follow_memory_limit, swap.resize)
@@ -467,7 +468,7 @@ class Node:
             thread=thread,
             wake=self._driver.wake,
         )
-        scrubber = self._scrubber = Scrubber(self._config, environment, thread, repairs.attempt)
+        scrubber = self._scrubber = Scrubber(self._config, environment, thread, repairs.attempt, self._fail)
         self._core.host.store_repair.on_rewrite = scrubber.on_rewrite
         self._queries.serve(Scrub, partial(answer_scrub, scrubber.begin, scrubber.status))
 

@@ -1,7 +1,7 @@
 """The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -17,6 +17,7 @@ from node.management.memory_holders import MemoryHolders
 from node.management.view.node import NodeView
 from node.runtime.out_of_memory import OomRecovery
 from node.storage.environment import Environment
+from node.storage.errors import SuspectStore
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
@@ -44,7 +45,9 @@ class ResourceAlarms:
         memory_limit: MemoryLimit,
         out_of_memory: OomRecovery,
         holders: MemoryHolders,
+        on_failure: Callable[[SuspectStore], None],
     ) -> None:
+        self._on_failure = on_failure
         self._core = core
         self._oom_recovery = out_of_memory
         self._memory_holders = holders
@@ -113,7 +116,10 @@ class ResourceAlarms:
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
         self._disk_measurement = None
-        self._disk_shortage = measured.result()
+        try:
+            self._disk_shortage = measured.result()
+        except SuspectStore as error:
+            self._on_failure(error)
         self._report_shortage()
 
     def _report_shortage(self) -> None:

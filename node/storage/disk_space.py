@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from node.storage.allocation import UNRESERVED_BYTES, allocate, allocated_bytes, available_bytes, open_fd
-from node.storage.errors import DiskFull
+from node.storage.errors import DiskFull, converting_lmdb_errors
 from node.storage.journal.journal import SEGMENTS, Journal
 from node.storage.lmdb.meta_table import MetaTable
 from node.storage.sparse_file import SparseFile
@@ -91,13 +91,14 @@ class DiskSpace:
 
     def refresh(self) -> None:
         """Fill the reserve up, and measure: LMDB's free pages, the reserve, and what the disk has left."""
-        info = self._lmdb.info()
-        map_bytes = int(info["map_size"])
-        end = (int(info["last_pgno"]) + 1) * int(self._lmdb.stat()["psize"])
-        if not self._is_sparse:
-            self._allocate_reserve(end, min(self._reserve_bytes, map_bytes - end))
-        elif not self.stalled:  # or it would undo `punch_free_pages`
-            self._sparse_file.fill_reserve(self._reserve_bytes)
+        with converting_lmdb_errors(self._file.parent):
+            info = self._lmdb.info()
+            map_bytes = int(info["map_size"])
+            end = (int(info["last_pgno"]) + 1) * int(self._lmdb.stat()["psize"])
+            if not self._is_sparse:
+                self._allocate_reserve(end, min(self._reserve_bytes, map_bytes - end))
+            elif not self.stalled:  # or it would undo `punch_free_pages`
+                self._sparse_file.fill_reserve(self._reserve_bytes)
         disk = os.statvfs(self._file)
         self.allocated_bytes, self.used_bytes = allocated, used = (
             allocated_bytes(self._file),

@@ -22,7 +22,15 @@ from cluster.types import Configuration, HardState, SnapshotMeta
 from node.storage import fsync
 from node.storage.crash_marker import CrashMarker
 from node.storage.disk_space import DiskSpace, check_space_to_open
-from node.storage.errors import DiskFull, StoreError, as_store_error, damaged, lacks_space, unknown_version
+from node.storage.errors import (
+    DiskFull,
+    StoreError,
+    as_store_error,
+    converting_lmdb_errors,
+    damaged,
+    lacks_space,
+    unknown_version,
+)
 from node.storage.journal.journal import SEGMENT_BYTES, Journal
 from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
@@ -150,7 +158,7 @@ class Environment:
         first = schema.encode_snapshot(group, SnapshotMeta(0, 0, 0, configuration, 0))
         hard = schema.encode_hard_state(group, HardState(0, 0, 0, recovering))
         count = len(self.groups()) + 1
-        with self.lmdb.begin(write=True) as txn:
+        with converting_lmdb_errors(self.path), self.lmdb.begin(write=True) as txn:
             # Without a transaction, `open_db` waits for another thread's while it holds the GIL, which that one needs.
             table = self.lmdb.open_db(name, txn=txn)
             txn.put(schema.group_key(group, schema.SNAPSHOT), first, db=self.tables[b"groups"])
@@ -163,7 +171,7 @@ class Environment:
     def drop(self, group: int) -> None:
         """Undo `form`, durably. Only for a store that no node runs on, and a group without rows."""
         count = len(self.groups()) - 1
-        with self.lmdb.begin(write=True) as txn:
+        with converting_lmdb_errors(self.path), self.lmdb.begin(write=True) as txn:
             for kind in (schema.SNAPSHOT, schema.HARD, schema.COMPACTED):
                 txn.delete(schema.group_key(group, kind), db=self.tables[b"groups"])
             self.meta.put({b"groups": str(count)}, txn)
@@ -176,6 +184,7 @@ class Environment:
 
         Raises:
             DamagedStore: a page or the form of a key has changed.
+            SuspectStore
         """
         try:
             with self.lmdb.begin(buffers=True) as txn:
@@ -236,14 +245,14 @@ class Environment:
         """Bytes on LMDB's pages that hold data. LMDB uses the rest of its file before the file grows."""
         # First: a transaction does not know a table that another thread forms after its beginning.
         tables = list(self.tables.values())
-        with self.lmdb.begin() as txn:
+        with self.reading() as txn:
             return sum(page_bytes(txn.stat(table)) for table in tables)
 
     def log_bytes(self, group: int) -> int:
         """Bytes on LMDB's pages for a group's entries: in its log, also below the snapshot, and beside it."""
         if not self.has_log(group):
             return 0
-        with self.lmdb.begin() as txn:
+        with self.reading() as txn:
             return page_bytes(txn.stat(self.log(group))) + self.live_sizes.size_bytes(txn, group)
 
     def free_bytes(self) -> int:

@@ -2,7 +2,8 @@
 
 import errno
 import os
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import lmdb
@@ -28,8 +29,12 @@ class DiskFull(StoreError):
     """The disk, a quota or LMDB's map has no space for a write. What was durable before is unharmed."""
 
 
-class UnexplainedError(StoreError):
-    """Neither the system nor a check has named a cause. Damage can cause any error, so the store must be checked."""
+class SuspectStore(StoreError, StoreDamage):
+    """Only a check of the whole store can tell what has happened. Whoever meets this must pass it on to the node."""
+
+
+class UnexplainedError(SuspectStore):
+    """Neither the system nor a check has named a cause. Damage can cause any error."""
 
 
 class DamagedStore(StoreError, StoreDamage):
@@ -37,6 +42,10 @@ class DamagedStore(StoreError, StoreDamage):
 
     It must not vote as if it were intact: `quarantine` moves it out of the way, and the other nodes have what it held.
     """
+
+
+class CorruptPage(DamagedStore, SuspectStore):
+    """LMDB has refused a page, and does not say which. It may be a single bit, which a check corrects."""
 
 
 class ConfinedDamage(DamagedStore):
@@ -102,7 +111,7 @@ def as_store_error(error: Exception, path: Path) -> StoreError:
     if isinstance(error, StoreError):
         return error
     if isinstance(error, LMDB_CORRUPTION_ERRORS):
-        return damaged(path, str(error))
+        return damaged(path, str(error), CorruptPage)
     failure: StoreError
     if isinstance(error, lmdb.VersionMismatchError):
         failure = unknown_version(path, f"files of another version of LMDB ({error})")
@@ -118,3 +127,12 @@ def as_store_error(error: Exception, path: Path) -> StoreError:
         failure = UnexplainedError(f"the store in {path} has failed with {type(error).__name__}: {error}")
     failure.__cause__ = error
     return failure
+
+
+@contextmanager
+def converting_lmdb_errors(path: Path) -> Iterator[None]:
+    """No error of LMDB may leave `node.storage` as it is: nobody would check the store for it."""
+    try:
+        yield
+    except lmdb.Error as error:
+        raise as_store_error(error, path) from error

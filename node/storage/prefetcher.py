@@ -25,7 +25,7 @@ from time import monotonic
 
 from cluster.interfaces import ReadPending
 from node.storage.environment import Environment
-from node.storage.errors import StoreError
+from node.storage.errors import StoreError, SuspectStore
 from node.storage.lmdb import schema
 from node.storage.lmdb.decoder import Table
 from node.storage.lmdb.pages import PageReader
@@ -204,6 +204,8 @@ class Prefetcher:
                 blocks = getrusage(RUSAGE_THREAD).ru_inblock
                 try:
                     self._load(reader, window)
+                except SuspectStore:
+                    raise
                 except (OSError, OverflowError, ValueError, struct.error, StoreError) as error:
                     # The read on the loop finds the damage, and knows what to do about it.
                     logger.debug("entry %s cannot be prefetched: %r", window.key, error)

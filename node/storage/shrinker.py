@@ -6,7 +6,7 @@ import struct
 from collections.abc import Iterator
 
 from node.storage.disk_space import DiskSpace
-from node.storage.errors import StoreError
+from node.storage.errors import StoreError, SuspectStore
 
 logger = logging.getLogger(__name__)
 
@@ -55,6 +55,8 @@ class Shrinker:
         except StopIteration:
             logger.info("the store has given %d MiB back to the file system", self.released_bytes >> 20)
             self._steps = None
+        except SuspectStore:
+            raise
         except (OSError, ValueError, struct.error, StoreError) as error:
             is_unsupported = isinstance(error, OSError) and error.errno == errno.EOPNOTSUPP
             self.error = NO_HOLE_PUNCHING_TEXT if is_unsupported else str(error)

@@ -33,7 +33,9 @@ def scrubber_of(harness: Harness, **settings: str) -> Scrubber:
         return "mend it"
 
     config = load(None, {"data": "nowhere", "scrub_bytes_per_s_max": "64GiB", **settings})
-    return Scrubber(config, harness.environment, ThreadPoolExecutor(1), no_repair)
+    return Scrubber(
+        config, harness.environment, ThreadPoolExecutor(1), no_repair, lambda error: pytest.fail(str(error))
+    )
 
 
 async def run_pass(scrubber: Scrubber) -> None:

@@ -17,9 +17,11 @@ from node.storage.crash_marker import has_crashed
 from node.storage.environment import Environment
 from node.storage.errors import (
     ConfinedDamage,
+    CorruptPage,
     DamagedStore,
     ReadError,
     StoreError,
+    SuspectStore,
     UnexplainedError,
     as_store_error,
     damaged,
@@ -84,7 +86,8 @@ class StoreOpener:
         Raises:
             StoreError: the store has failed although it has passed a check in this process.
         """
-        if not _needs_check(error, roster):
+        is_left_to_peers = self._has_passed and isinstance(error, CorruptPage) and not _is_sole_copy(roster)
+        if is_left_to_peers or not _needs_check(error, roster):
             return False
         try:
             fsync.write(self._store / CHECK_FILE, b"")
@@ -178,7 +181,7 @@ def _inspecting(environment: Environment) -> Iterator[Environment]:
 
 def _needs_check(error: StoreError, roster: Roster) -> bool:
     """Peers cure any other damage. What cannot be read may well be intact, so nothing is given up for that."""
-    if isinstance(error, UnexplainedError | BrokenStructure):
+    if isinstance(error, SuspectStore | BrokenStructure):
         return True
     return isinstance(error, DamagedStore) and not isinstance(error, ReadError) and _is_sole_copy(roster)
 

@@ -1,7 +1,7 @@
 """Plans and paces the passes over one store, and follows each damage until the disk no longer has it.
 
 A thread reads, and the event loop decides. Damage counts when two reads have found it, and is repaired when a later
-read does not. Nothing that goes wrong here stops the node.
+read does not. Only a failure of LMDB itself goes to `on_failure`, because no pass can go on behind it.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from node.config.settings import Config
 from node.management.scrubs import ScrubStatus
 from node.storage.data_directory import write_file
 from node.storage.environment import Environment
-from node.storage.errors import StoreError
+from node.storage.errors import StoreError, SuspectStore
 from node.storage.scrub.segments import SEGMENT_NAMES, check_segment
 from node.storage.scrub.state import (
     STATE_FILE,
@@ -60,7 +60,15 @@ def _now_ms() -> int:
 class Scrubber:
     """The store must not close during a call in `thread`."""
 
-    def __init__(self, config: Config, environment: Environment, thread: Executor, repair: Repair) -> None:
+    def __init__(
+        self,
+        config: Config,
+        environment: Environment,
+        thread: Executor,
+        repair: Repair,
+        on_failure: Callable[[SuspectStore], None],
+    ) -> None:
+        self._on_failure = on_failure
         self.environment = environment
         self._thread = thread
         self._attempt_repair = repair
@@ -138,6 +146,8 @@ class Scrubber:
                     is_bug = not isinstance(error, OSError | StoreError)
                     logger.warning("the scrub cannot go on: %s", text, exc_info=is_bug)
                 self._error = text
+                if isinstance(error, SuspectStore):
+                    self._on_failure(error)
             if time.monotonic() - self._saved_s >= SAVE_INTERVAL_S:
                 await self._save()
             if pause_s > 0:

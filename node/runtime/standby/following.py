@@ -28,7 +28,7 @@ from node.runtime.scrub.repairs import has_room_for_copy
 from node.runtime.scrub.scrubber import Scrubber
 from node.runtime.standby.primary_client import Json, PrimaryClient, PrimaryError
 from node.storage import standby_copy
-from node.storage.errors import DamagedStore, ReadError, StoreError
+from node.storage.errors import DamagedStore, ReadError, StoreError, SuspectStore
 from node.storage.scrub.state import Damage
 from node.storage.standby_copy import DiskCopy
 
@@ -175,6 +175,8 @@ class Following:
                     await self._in_thread(
                         partial(self._discard_copy, error) if isinstance(error, DamagedStore) else self._end
                     )
+                if isinstance(error, SuspectStore):
+                    self._on_suspect_copy(error)
                 self._choose_url(error)
                 return str(error)
             self._futile_attempts = 0
@@ -211,7 +213,9 @@ class Following:
         if self.scrubber is not None and self.scrubber.environment is not store:
             await self._stop_scrubber()
         if self.scrubber is None and store is not None:
-            self.scrubber = Scrubber(self._config, store, self._thread, self._replace_copy)
+            self.scrubber = Scrubber(
+                self._config, store, self._thread, self._replace_copy, self._on_suspect_copy
+            )
             self.scrubber.start()
 
     async def _stop_scrubber(self) -> None:
@@ -229,6 +233,12 @@ class Following:
             return "the disk has no room for a second copy: add space, or empty this standby's data directory"
         await self._in_thread(lambda: self._set_damaged(bool(damages) and store.is_open))
         return "the standby takes a new copy: make sure that it reaches the primary"
+
+    def _on_suspect_copy(self, _error: SuspectStore) -> None:
+        """A new copy is the standby's check. The old one stays until then, as after any damage."""
+        store = self._copy.store if self._copy is not None else None
+        if store is not None and has_room_for_copy(store):
+            self._thread.submit(lambda: self._set_damaged(store.is_open))
 
     async def _receive(self, request: Json) -> Outcome:
         async with contextlib.aclosing(self._primary.stream("/rounds", request)) as chunks:

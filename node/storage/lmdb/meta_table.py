@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Self
 import lmdb
 
 from node.storage.checksum import checksum
-from node.storage.errors import as_store_error, damaged
+from node.storage.errors import converting_lmdb_errors, damaged
 
 FORMAT = b"format"
 _CHECKSUM_BYTES = 4
@@ -54,13 +54,13 @@ class MetaTable:
 
     def format(self) -> str | None:
         """Format of the directory. None: the directory is new."""
-        with self._lmdb.begin() as txn:
+        with converting_lmdb_errors(self._path), self._lmdb.begin() as txn:
             value = txn.get(FORMAT, db=self._table)
         return None if value is None else value.decode(errors="replace")
 
     def get(self, name: bytes) -> str | None:
         """The text under a name, or None. Raises DamagedStore."""
-        with self._lmdb.begin() as txn:
+        with converting_lmdb_errors(self._path), self._lmdb.begin() as txn:
             value = txn.get(name, db=self._table)
         if value is None:
             return None
@@ -86,11 +86,8 @@ class MetaTable:
     def put(self, values: Mapping[bytes, str], txn: Any = None) -> None:
         """Store texts by name. They are durable on return, or with the given transaction. Raises StoreError."""
         if txn is None:
-            try:
-                with self._lmdb.begin(write=True) as own:
-                    self.put(values, own)
-            except lmdb.Error as error:
-                raise as_store_error(error, self._path) from error
+            with converting_lmdb_errors(self._path), self._lmdb.begin(write=True) as own:
+                self.put(values, own)
             return
         for name, text in values.items():
             value = text.encode()
@@ -104,7 +101,7 @@ class MetaTable:
 
     def plain(self) -> dict[bytes, str]:
         """All rows of a directory of an earlier format, whose rows have no checksums."""
-        with self._lmdb.begin() as txn, txn.cursor(self._table) as cursor:
+        with converting_lmdb_errors(self._path), self._lmdb.begin() as txn, txn.cursor(self._table) as cursor:
             return {bytes(name): value.decode(errors="replace") for name, value in cursor}
 
 
