@@ -110,6 +110,7 @@ class Capability:
     ROOM_FOR_COMMITS = Behaviour.RELEASE_1_2  # the messages of a commit depend on room for all of them
     SETTLE_ON_SEND = Behaviour.RELEASE_1_2  # such a delivery frees its unique id when it is assigned
     EXPIRY_EXTENSIONS = Behaviour.RELEASE_1_2  # a longer time to live goes ahead of a paused backfill
+    PAUSED_WILLS = Behaviour.RELEASE_1_2  # later wills leave the outbox before one that waits for memory
 
     # `cluster` lies below this module, so it dates and describes its own capabilities.
     BACKUPS = Behaviour(version.BACKUPS)

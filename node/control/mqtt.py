@@ -15,6 +15,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
+from node.broker.version import Capability
 from node.control.jobs import Growth, Job, JobKind
 from node.control.reconciler import SWEPT_PER_PASS
 from node.protocols.mqtt.session.publishing import wills
@@ -31,8 +32,10 @@ def will_jobs(service: MqttService) -> JobKind:
     """A shard has one job at a time, because the retained store knows only the last number of its wills."""
 
     def send(job: Job, _key: None) -> Script:
-        admit = partial(job.admit, urgency=Urgency.AWAITED)
-        return wills.send_wills(job, service, job.group, job.machine.state_of(MqttState).due_wills(), admit)
+        # A group of an earlier release cannot let the others pass a will, so none waits there.
+        can_pause = service.node.has_version(job.group, Capability.PAUSED_WILLS)
+        admit = partial(job.admit, urgency=Urgency.AWAITED if can_pause else Urgency.ALWAYS)
+        return wills.send_wills(job, service, job.group, job.machine.state_of(MqttState).wills, admit)
 
     return JobKind(
         lambda machine: [None] if machine.state_of(MqttState).due_wills() else [],

@@ -258,6 +258,60 @@ def test_wills_to_many_queues_wait_for_room_and_arrive_once(monkeypatch: pytest.
     assert [sorted(each.messages()) for each in watchers] == [[("will", b"%d" % n) for n in range(5)]] * 3
 
 
+def paused_will(monkeypatch: pytest.MonkeyPatch) -> tuple[Fleet, list[Device]]:
+    """The will of the client `wide` waits for room. Returns its subscribers too."""
+    monkeypatch.setattr(route_cache, "COSTLY_RUN_BYTES_MIN", 3 * RUN_BYTES)
+    monkeypatch.setattr(wills, "BATCH_WILLS_MAX", 2)
+    fleet = Fleet(shards=1)
+    watchers = [fleet.persistent(name, node=2) for name in "abc"]
+    for each in watchers:
+        each.subscribe(("wide", 1))
+    watchers[0].subscribe(("narrow", 1))
+    wide = fleet.connect("wide", will=wire.Will("wide", b"gone", qos=1))
+    raise_alarm(fleet, 2)
+    wide.drop()
+    return fleet, watchers
+
+
+def end_alarm(fleet: Fleet, node: int) -> None:
+    health_of(fleet.cores[node]).set_shortage(Health(0))
+    measure(fleet, node, UNMEASURED_ROOM)
+
+
+def test_paused_will_holds_up_only_the_later_wills_of_its_client(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet, (watcher, *others) = paused_will(monkeypatch)
+    for name in ("wide", "x", "y", "x"):
+        fleet.connect(name, will=wire.Will("narrow", name.encode(), qos=1)).drop()
+    assert watcher.messages() == [("narrow", name) for name in (b"x", b"y", b"x")]
+    for core in fleet.cores.values():
+        due = [will for shard in core.shards.values() for will in shard.state_of(MqttState).due_wills()]
+        assert [will.client_id for will in due] == ["wide", "wide"]
+    end_alarm(fleet, 2)
+    assert watcher.messages() == [("wide", b"gone"), ("narrow", b"wide")]
+    assert [each.messages() for each in others] == [[("wide", b"gone")]] * 2
+
+
+def test_client_connects_before_its_paused_will_and_publishes_after_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    fleet, (watcher, *_) = paused_will(monkeypatch)
+    again = fleet.connect("wide")
+    assert again.subscribe(("orders", 0)) == [0]
+    health_of(fleet.cores[2]).set_shortage(Health(0))
+    measure(fleet, 2, Room(0, RESERVE_BYTES))  # no alarm blocks the publisher, and the will still waits
+    again.publish("narrow", b"back")
+    assert watcher.messages() == []
+    measure(fleet, 2, UNMEASURED_ROOM)
+    assert watcher.messages() == [("wide", b"gone"), ("narrow", b"back")]
+
+
+def test_paused_will_goes_when_it_has_fewer_subscribers(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet, (watcher, *_) = paused_will(monkeypatch)
+    fleet.connect("c")  # a clean start ends the session
+    fleet.wait(MEASURED_MS)
+    assert watcher.messages() == [("wide", b"gone")]
+
+
 def test_long_filters_are_announced_in_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: list[int] = []
     announce = interest.announce

@@ -225,9 +225,13 @@ def decode_client(data: bytes, body: int, end: int) -> tuple[int, int, str]:
     return decode_texts(U64_PAIR, 1, data, body, end)
 
 
-def wills_done(last_number: int) -> Parts:
-    """Remove the wills up to this number from the outbox: they have reached their targets."""
-    return frame(CommandKind.WILLS_DONE, U64.pack(last_number))
+def wills_done(last_number: int, *, first_number: int = 0) -> Parts:
+    """Remove the wills up to this number from the outbox: they have reached their targets.
+
+    Those before `first_number` stay, which needs `Capability.PAUSED_WILLS`.
+    """
+    body = U64_PAIR.pack(first_number, last_number) if first_number else U64.pack(last_number)
+    return frame(CommandKind.WILLS_DONE, body)
 
 
 def drop_vhost(vhost: int) -> Parts:

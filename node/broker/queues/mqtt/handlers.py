@@ -8,7 +8,7 @@ from cluster.replication.steps import Steps
 from node.broker.effects import Overflowed, Rejection, Reply, SessionOpened, StaleIds, TakeoverRequested
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.consuming import decode_settle, range_pairs
-from node.broker.queues.commands.framing import decode_u64
+from node.broker.queues.commands.framing import U64_PAIR, decode_u64, decode_u64_pair
 from node.broker.queues.handlers import acks
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.mqtt import commands, deliveries, lifecycle, queries
@@ -18,7 +18,7 @@ from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, HeldRun
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.runs import COUNT, as_last_attempt, first_part, last_part
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 
 VHOST_DROP_BATCH_MAX = 4096
 """Most sessions, and most retained messages, that one `drop_vhost` removes."""
@@ -237,7 +237,11 @@ def await_will(state: MqttState, meta: ApplyContext, data: bytes, body: int, end
 
 
 def wills_done(state: MqttState, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    for node, request_id in state.wills.remove_up_to(decode_u64(data, body, end)):
+    if end - body == U64_PAIR.size and state.engine.version >= Capability.PAUSED_WILLS:
+        first, last = decode_u64_pair(data, body, end)
+    else:
+        first, last = 0, decode_u64(data, body, end)
+    for node, request_id in state.wills.remove(first_number=first, last_number=last):
         state.engine.effects.add(node, Reply(request_id, None))
 
 

@@ -1,6 +1,9 @@
 """The wills that are due, until the shard's leader has sent them, and the requests that wait for that."""
 
+from bisect import bisect_right
 from collections import deque
+from collections.abc import Iterator
+from itertools import islice
 from typing import NamedTuple
 
 ClientKey = tuple[int, str]
@@ -17,7 +20,7 @@ class DueWill(NamedTuple):
 
 
 class WillOutbox:
-    """Invariant: the numbers in `due` have no gaps and end with `last_number`. Only clients in `pending` have waiters.
+    """Invariant: the numbers in `due` ascend, up to `last_number` at most. Only clients in `pending` have waiters.
 
     Attributes:
         pending: the number of each client's newest will in `due`.
@@ -45,20 +48,29 @@ class WillOutbox:
         self.waiters.setdefault(client, []).append(request)
         self.dirty_waiters[client] = None
 
-    def remove_up_to(self, last_number: int) -> list[WaitingRequest]:
-        """Return the requests that need wait no longer."""
+    def after(self, number: int) -> Iterator[DueWill]:
+        return islice(self.due, self._count_up_to(number), None)
+
+    def remove(self, *, first_number: int, last_number: int) -> list[WaitingRequest]:
+        """Return the requests that need wait no longer. The wills of one client must leave in their order."""
         answered: list[WaitingRequest] = []
-        while self.due and self.due[0].number <= last_number:
+        kept_count, end = self._count_up_to(first_number - 1), self._count_up_to(last_number)
+        self.due.rotate(-kept_count)
+        for _ in range(kept_count, end):
             number, vhost, _, client_id = self.due.popleft()
             if self.dirty.pop(number, None) is None:  # otherwise it was never saved
                 self.dirty[number] = None
             client = (vhost, client_id)
-            if self.pending[client] == number:
+            if self.pending.get(client) == number:
                 del self.pending[client]
                 if client in self.waiters:
                     answered += self.waiters.pop(client)
                     self.dirty_waiters[client] = None
+        self.due.rotate(kept_count)
         return answered
+
+    def _count_up_to(self, number: int) -> int:
+        return bisect_right(self.due, number, key=lambda will: will.number)
 
     def drop_waiters(self, node: int) -> None:
         """The node's next process may use the same request ids."""

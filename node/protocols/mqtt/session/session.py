@@ -98,6 +98,7 @@ class MqttSession(MqttClient):
     __slots__ = (
         "__weakref__",
         "_is_asked_to_leave",
+        "_is_behind_will",
         "_outbound",
         "_publishing",
         "_resume_reading",
@@ -113,6 +114,7 @@ class MqttSession(MqttClient):
         self.script = Requests(self)
         self._resume_reading: Callable[[], None] | None = None
         self._is_asked_to_leave = False
+        self._is_behind_will = False  # its first message must wait for the will of the last owner
         self._outbound: Outbound | None = None
         self._publishing: Publishing | None = None
         self._subscriptions: Subscriptions | None = None
@@ -227,6 +229,9 @@ class MqttSession(MqttClient):
         if self.context.pressure.charge(self, batch.size_bytes, published=batch.count):
             if batch.has_retained:
                 self.context.memory.pace(self, charges.RETAINED.times(len(batch.runs), batch.size_bytes))
+            if self._is_behind_will:
+                self._is_behind_will = False
+                self._run_in_order(lambda: connecting.await_will(self), 1)
             self.script.handle(batch)
 
     def _run_in_order(
@@ -288,7 +293,10 @@ class MqttSession(MqttClient):
         elif opened is connecting.NO_SESSION and not packet.clean_start:
             self.publishing.is_superseded = True
         if opened.has_will_pending:
-            yield from connecting.await_will(self)
+            # Without room, the will may wait until this very client has emptied its queue.
+            self._is_behind_will = self.context.memory.is_exhausted(charges.FANOUT, is_urgent=False)
+            if not self._is_behind_will:
+                yield from connecting.await_will(self)
         if not self.mqtt.closing:
             yield from self._accept(packet, opened)
 

@@ -59,6 +59,17 @@ def test_request_waits_for_all_wills_of_its_client() -> None:
     assert shard.wills() == [(3, "d")]
 
 
+def test_wills_leave_past_an_earlier_one() -> None:
+    shard = Shard()
+    for client_id in "cdef":
+        shard.close(shard.open(client_id, will=WILL))
+    shard.submit(mqtt.await_will(7, VHOST, "c") + mqtt.await_will(8, VHOST, "e"), 2)
+    assert shard.submit(mqtt.wills_done(3, first_number=2)) == [(2, Reply(8, None))]
+    assert shard.submit(mqtt.wills_done(3, first_number=2)) == []
+    assert shard.wills() == [(1, "c"), (4, "f")]
+    assert shard.submit(mqtt.wills_done(4)) == [(2, Reply(7, None))]
+
+
 def test_request_of_a_dead_node_leaves_nothing_behind() -> None:
     shard = Shard()
     shard.close(shard.open(will=WILL))

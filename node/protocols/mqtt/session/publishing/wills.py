@@ -1,6 +1,6 @@
 """Sends the wills that are due in a shard, by the rules of outbox_sender.py.
 
-The retained store too takes each number once.
+The retained store too takes each number once. A will that waits for room stays in the outbox, and others pass it.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -11,7 +11,7 @@ from node.broker.effects import Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import WILL_SOURCE_BITS
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.queues.mqtt.wills import DueWill
+from node.broker.queues.mqtt.wills import ClientKey, DueWill, WillOutbox
 from node.broker.topics.subscriptions import session_queue_name
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import (
@@ -27,6 +27,7 @@ from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
 from node.session.access.access_control import publish_error, reserved_topic_error
 from node.session.access.token_scopes import Identity
+from node.session.flow_control.charges import FANOUT
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
 from node.session.monitoring.firehose import Client
@@ -54,27 +55,99 @@ class _Will(NamedTuple):
     payload: bytes
 
 
-def send_wills(task: Task, service: MqttService, shard: int, due: Iterable[DueWill], admit: Admit) -> Script:
-    """Send the first batch of them. It ends when the shard has removed the batch, or when that must be sent again."""
-    batch = next(pages(due, lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX))
-    if last_number := (yield from _publish(task, service, shard, batch, admit)):
-        done = mqtt_commands.wills_done(last_number)
-        yield from task.ask(shard, lambda request_id: done + commands.sync_point(request_id))
-    else:
-        yield from task.sleep(RETRY_MS)
+class _Batch(NamedTuple):
+    """Of the wills up to `last_number`, those that are not `done` wait for room."""
+
+    last_number: int
+    done: list[int]
+
+
+def send_wills(task: Task, service: MqttService, shard: int, outbox: WillOutbox, admit: Admit) -> Script:
+    """Send the first batch of them. If some must wait for room, send the later ones past these until there is room."""
+    paused: set[ClientKey] = set()
+    seen, routes_version = 0, _routes_version(service)
+    while True:
+        due = next(
+            pages(outbox.after(seen), lambda will: len(will.record), BATCH_WILLS_MAX, BATCH_BYTES_MAX), []
+        )
+        if not due:
+            yield from task.sleep(RETRY_MS)
+            if routes_version != _routes_version(service):
+                return  # those that wait may have fewer targets now
+        else:
+            low = outbox.due[0].number
+            batch = yield from _publish(task, service, (shard, low), due, admit, paused=paused)
+            if batch is None:
+                yield from task.sleep(RETRY_MS)
+                return
+            seen = batch.last_number
+            if batch.done:
+                yield from task.ask(shard, partial(_done_commands, batch.done, low))
+        if not paused or service.context.memory.has_room(FANOUT):
+            return
+
+
+def _routes_version(service: MqttService) -> int:
+    return service.node.metadata.routes_version + service.context.topics.version
+
+
+def _done_commands(numbers: list[int], low: int, request_id: int) -> commands.Parts:
+    parts: commands.Parts = ()
+    for first, last in commands.merge_ranges([(number, number) for number in numbers]):
+        parts += mqtt_commands.wills_done(last, first_number=first if first > low else 0)
+    return parts + commands.sync_point(request_id)
 
 
 def _publish(
-    task: Task, service: MqttService, shard: int, due: list[DueWill], admit: Admit
-) -> Generator[None, Any, int]:
-    """Returns the number up to which they are done. 0: send them again, as to a queue that has moved.
+    task: Task,
+    service: MqttService,
+    source: tuple[int, int],
+    due: list[DueWill],
+    admit: Admit,
+    *,
+    paused: set[ClientKey],
+) -> Generator[None, Any, _Batch | None]:
+    """None: send them again, as to a queue that has moved. A full queue refuses a will as it would any message.
 
-    The batch ends where it has become costly. A full queue refuses a will as it would any message.
+    `paused` gets the clients whose wills wait for room. Their later wills wait too, and so do all later costly ones.
     """
     yield from task.barrier()
-    wills = list(_decoded(service, due))
-    if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills):
-        return 0
+    wills = {will.number: will for will in _decoded(service, due)}
+    if not all(service.is_ready(service.shard_of(will.vhost)) for will in wills.values()):
+        return None
+    yield from _store_retained(task, service, source[0], wills.values())
+    done: list[int] = []
+    last_number = sent = awaited = targets = 0
+    has_moved = False
+    for number, vhost, _, client_id in due:
+        if targets >= BATCH_TARGETS_MAX:
+            break
+        last_number = number
+        if (vhost, client_id) in paused:
+            continue
+        if (will := wills.get(number)) is not None:
+            plans = TopicPlans(service.context.router, will.vhost, is_local=True)
+            if (plan := _plan(service, plans, will)) is None:
+                has_moved = True
+                break
+            targets += len(plan.uids)
+            if plan.is_costly and (paused or not admit(min(plan.uids), plan.run_bytes)):
+                paused.add((vhost, client_id))
+                continue
+            plans.count(will.header.topic, plan, 1)
+            awaited += _route(task, service, plan, will, source=source)
+            sent += 1
+        done.append(number)
+    for _ in range(awaited):
+        has_moved |= (yield) is Rejection.MOVED
+    if has_moved:
+        return None
+    service.counters.wills += sent
+    return _Batch(last_number, done)
+
+
+def _store_retained(task: Task, service: MqttService, shard: int, wills: Iterable[_Will]) -> Script:
+    """Also those that will wait for room, because the store takes the numbers only in their order."""
     retained = [will for will in wills if will.header.retain]
     for will in retained:
         store, source = service.shard_of(will.vhost), (shard, will.number)
@@ -83,28 +156,6 @@ def _publish(
         )
     for _ in retained:
         yield
-    sent = awaited = targets = 0
-    has_moved = False
-    while sent < len(wills) and targets < BATCH_TARGETS_MAX:
-        will = wills[sent]
-        plans = TopicPlans(service.context.router, will.vhost, is_local=True)
-        if (plan := _plan(service, plans, will)) is None:
-            has_moved = True
-            break
-        if not plan.is_costly or admit(min(plan.uids), plan.run_bytes):
-            plans.count(will.header.topic, plan, 1)
-            awaited += _route(task, service, plan, will, source=(shard, due[0].number))
-            sent, targets = sent + 1, targets + len(plan.uids)
-        elif sent:
-            break
-        else:
-            yield from task.sleep(RETRY_MS)
-    for _ in range(awaited):
-        has_moved |= (yield) is Rejection.MOVED
-    if has_moved:
-        return 0
-    service.counters.wills += sent
-    return wills[sent].number - 1 if sent < len(wills) else due[-1].number
 
 
 def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
