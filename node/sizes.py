@@ -75,6 +75,7 @@ HOLDER_BY_MODULE: Final = {
     "node.broker.queues.state.refcounts": Holder.MESSAGE_INDEX,
     "node.broker.queues.observer": Holder.TIMELINES,
     "node.control": Holder.OTHER,
+    "node.control.jobs": Holder.MESSAGE_INDEX,  # a job that waits ends with the messages of its queue
     "node.control.queue_moves.copy_sender": Holder.COPIES,
     "node.core": Holder.OTHER,
     "node.links": Holder.LINKS,
@@ -90,6 +91,7 @@ HOLDER_BY_MODULE: Final = {
     "node.session.clients": Holder.CONNECTIONS,
     "node.session.context": Holder.OTHER,
     "node.session.delivery": Holder.CONSUMERS,
+    "node.session.forwarding.dead_lettering": Holder.DEAD_LETTERS,
     "node.session.frontend": Holder.CONNECTIONS,
     "node.session.monitoring.counters": Holder.STATISTICS,
     "node.session.publishing.receipt": Holder.PUBLISHING,

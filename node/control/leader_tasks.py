@@ -16,17 +16,19 @@ from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
 from node.session.forwarding import dead_lettering
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
-from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox
+from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox, TemplateCache
 from node.session.pending_requests import Script
 
 
 def dead_letter_jobs(context: SessionContext) -> JobKind:
-    windows = DeadLetterWindows()
+    windows, cache = DeadLetterWindows(), TemplateCache()
 
     def forward(job: Job, uid: int) -> Script:
         trace_flags_of = partial(job.machine.trace_flags_of, uid)
         admit = partial(job.admit, uid, 0, Urgency.AWAITED)  # a batch is charged while it is in flight
-        forwarder = DeadLetterForwarder(context, windows, job.group, uid, trace_flags_of, admit=admit)
+        forwarder = DeadLetterForwarder(
+            context, windows, job.group, uid, trace_flags_of, admit=admit, cache=cache
+        )
 
         def outbox() -> Outbox:
             job.withdraw()  # the next letters may have other targets

@@ -8,8 +8,10 @@ from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering.kind import order_of
 from node.control import backfill
+from node.control.memory_survey import Survey
 from node.protocols.amqp091.wire import methods
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from node.sizes import Holder
 from tests.management.advice import advice_of
 from tests.management.api.client import ApiDriver
 from tests.node.parts import memory_guard_of
@@ -92,6 +94,22 @@ def test_backfill_waits_for_the_room_of_any_node_until_its_remedy(
         else:
             backlog.api("DELETE", POLICY)
     assert not backlog.machine.backfill_pending
+
+
+def test_paused_backfills_count_as_what_a_purge_frees() -> None:
+    backlog = Backlog()
+    backlog.guard.set_headroom(UNMEASURED_ROOM, [])
+    names = [f"q{number}" for number in range(100)]
+    for name in names:
+        backlog.api.alone.declare(name)
+        backlog.client.write(content(1, name, b"", headers={"x-deduplication-header": name}) * 2)
+    backlog.guard.set_headroom(NO_ROOM, [])
+    before = Survey(backlog.api.core).finish().by_holder
+    backlog.api("PUT", POLICY, {"pattern": "^q.", "definition": FAIR})
+    backlog.api.alone.wait(200)
+    assert "99 more" in (backlog.alarm() or "")
+    grown = Survey(backlog.api.core).finish().by_holder - before
+    assert grown[Holder.MESSAGE_INDEX] > max(1_000 * len(names), 3 * grown[Holder.OTHER]), grown
 
 
 def test_ordered_backlog_becomes_fair_only_as_far_as_there_is_room() -> None:

@@ -57,7 +57,7 @@ RETRY_MS = 1000
 
 
 CACHED_TEMPLATES_MAX = 1024
-"""A forwarder caches so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
+"""All forwarders of a node together cache so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
 CACHEABLE_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
 
@@ -107,6 +107,12 @@ class DeadLetterTemplate(NamedTuple):
     properties: bytes
     is_cacheable: bool
     drop_reason: Exit = Exit.UNROUTABLE
+
+
+class TemplateCache(dict[tuple[int, bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate]):
+    """The forwarders of a node share it. A key begins with its queue's uid. Any of them may clear it at any time."""
+
+    __slots__ = ()
 
 
 class DeadLetterBatch:
@@ -175,6 +181,7 @@ class DeadLetterForwarder:
         trace_flags_of: Callable[[DeadLetter], commands.TraceFlags],
         *,
         admit: Callable[[], bool],
+        cache: TemplateCache,
     ) -> None:
         """`admit` says whether the nodes have room for a batch that takes more in its targets than it frees here."""
         self._admit = admit
@@ -192,7 +199,7 @@ class DeadLetterForwarder:
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
         self._last_unroutable_seq = 0  # the last of a run that has found no queue
         self._routes_version = -1
-        self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate] = {}
+        self._cache = cache
 
     def run(self, task: Task, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
         """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
@@ -215,6 +222,7 @@ class DeadLetterForwarder:
                         yield from self._windows.wait(self._awaited_window, next_turn)
         finally:
             self._sender.restart()
+            self._cache.clear()
 
     def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
@@ -360,7 +368,15 @@ class DeadLetterForwarder:
             self._cache.clear()
             self._routes_version = version
         head, properties, body, end = parts_of(data, offset)
-        key = (head, properties, dead_letter.reason, dead_letter.ts // 1000, arrival, dead_letter.target)
+        key = (
+            self._uid,
+            head,
+            properties,
+            dead_letter.reason,
+            dead_letter.ts // 1000,
+            arrival,
+            dead_letter.target,
+        )
         prepared = self._cache.get(key)
         if prepared is None:
             message, _ = read_record(data, offset)

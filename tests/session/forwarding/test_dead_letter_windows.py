@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.control import leader_tasks
 from node.protocols.amqp091.wire import methods as m
 from node.session.forwarding import dead_letter_windows, dead_lettering
 from tests.session.loopback import Loopback
@@ -105,3 +106,16 @@ def test_batches_of_a_deposed_leader_still_count_and_its_waiters_leave(scene):
     assert scene.bodies_in_flight() == 3
     scene.answer()
     assert sorted(scene.drain(GRAVE)) == names
+
+
+def test_queues_share_one_bounded_cache_of_templates(monkeypatch: pytest.MonkeyPatch) -> None:
+    cache = dead_lettering.TemplateCache()
+    monkeypatch.setattr(leader_tasks, "TemplateCache", lambda: cache)
+    monkeypatch.setattr(dead_lettering, "CACHED_TEMPLATES_MAX", 4)
+    scene = Scene()
+    names = [name for source in SOURCES for name in scene.fill(source)]
+    scene.expire()
+    assert 0 < len(cache) <= 4
+    scene.answer()
+    scene.broker.tick(TTL_MS)
+    assert (sorted(scene.drain(GRAVE)), cache) == (names, {})
