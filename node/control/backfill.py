@@ -130,4 +130,5 @@ BACKFILL_JOB_KIND = JobKind(
         "applying changed settings to the older messages of", "undo the policy, consume or purge the messages"
     ),
     lambda: reconfigure.BACKFILL_RUNS_MAX,
+    has_work=lambda machine, uid: uid in machine.backfill_pending,
 )

@@ -41,6 +41,8 @@ STARTS_PER_STEP_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 ROOM_CHECKS_PER_TICK_MAX: Final = 32
 """About so many of the jobs that wait for memory ask again in one tick."""
+PAUSE_HOLD_MS: Final = 30_000
+"""Unfinished work counts as paused for so long after it has lacked room. Near the limit, single steps still pass."""
 
 
 class Growth(NamedTuple):
@@ -58,6 +60,7 @@ class JobKind(NamedTuple):
     Its cost in work is `step_items_max`: the messages or runs that a job handles between two waits. The simulator holds
     it to that, and scales the limits down.
     So many `cached_bytes` of the entries that were read last outlast a step, for jobs that go through the same ones.
+    `has_work` says whether the work for a queue, given by its uid, is unfinished while the group has any.
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
@@ -66,6 +69,7 @@ class JobKind(NamedTuple):
     step_items_max: Callable[[], int]
     running_max: int = 1 << 30
     cached_bytes: int = 0
+    has_work: Callable[[QueueMachine, int], bool] = lambda _machine, _uid: True
 
 
 @dataclass(slots=True)
@@ -75,6 +79,8 @@ class _GroupJobs:
     running: "dict[Hashable, Job]" = field(default_factory=dict)
     waiting: deque[Hashable] = field(default_factory=deque)  # the rest of a round through `due`
     failed: dict[Hashable, Backoff] = field(default_factory=dict)
+    # By uid, when a queue has last lacked room, oldest first.
+    paused_ms: OrderedDict[int, int] = field(default_factory=OrderedDict)
 
 
 class Jobs:
@@ -139,14 +145,29 @@ class Jobs:
             self.evict(self.kind.cached_bytes if self.groups else 0)
 
     def paused_queues(self) -> list[int]:
-        """The uids of those whose jobs lack room, and do not just wait for the next measurement."""
-        memory = self.memory
-        is_short = {
-            Urgency.DEFERRABLE: memory.is_exhausted(JOB_BYTE, is_urgent=False)
-            or memory.is_measured(JOB_BYTE),
-            Urgency.AWAITED: memory.is_exhausted(FANOUT, is_urgent=True),
-        }
-        return [uid for uid, urgency in self.refused.values() if is_short[urgency]]
+        """The uids of those whose jobs lack room, or have lacked it within `PAUSE_HOLD_MS`."""
+        is_short = {urgency: self._is_short(urgency) for urgency in (Urgency.DEFERRABLE, Urgency.AWAITED)}
+        uids = {uid for uid, urgency in self.refused.values() if is_short[urgency]}
+        since_ms = self.requests.node.now_ms() - PAUSE_HOLD_MS
+        for group in self.groups.values():
+            recent = [uid for uid, paused_ms in group.paused_ms.items() if paused_ms > since_ms]
+            uids.update([uid for uid in recent if self.kind.has_work(group.machine, uid)])
+        return sorted(uids)
+
+    def record_pause(self, job: "Job") -> None:
+        """Remember the time if the job lacks room."""
+        if job in self.refused and job.group in self.groups and self._is_short(self.refused[job][1]):
+            uid, paused_ms = self.refused[job][0], self.groups[job.group].paused_ms
+            paused_ms[uid] = now_ms = self.requests.node.now_ms()
+            paused_ms.move_to_end(uid)
+            if next(iter(paused_ms.values())) <= now_ms - PAUSE_HOLD_MS:
+                paused_ms.popitem(last=False)
+
+    def _is_short(self, urgency: Urgency) -> bool:
+        """Whether a refused job lacks room, and does not just wait for the next measurement."""
+        if urgency is Urgency.AWAITED:
+            return self.memory.is_exhausted(FANOUT, is_urgent=True)
+        return self.memory.is_exhausted(JOB_BYTE, is_urgent=False) or self.memory.is_measured(JOB_BYTE)
 
     def cache(self, group: int, entry: Entry) -> None:
         if self.cached:
@@ -292,6 +313,7 @@ class Job(Task):
 
     def defer(self) -> Script:
         """Like `pause`, but the more jobs are refused, the less often each asks again."""
+        self._jobs.record_pause(self)
         if self in self._jobs.refused and (ticks := len(self._jobs.refused) // ROOM_CHECKS_PER_TICK_MAX):
             self._jobs.budget -= self.owed
             self.owed = 0.0

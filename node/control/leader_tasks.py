@@ -38,7 +38,11 @@ def dead_letter_jobs(context: SessionContext) -> JobKind:
 
     growth = Growth("forwarding the dead letters of", "consume or purge the queues that get them")
     return JobKind(
-        lambda machine: machine.with_dead_letters, forward, growth, lambda: dead_lettering.IN_FLIGHT_MAX
+        lambda machine: machine.with_dead_letters,
+        forward,
+        growth,
+        lambda: dead_lettering.IN_FLIGHT_MAX,
+        has_work=lambda machine, uid: uid in machine.with_dead_letters,
     )
 
 
@@ -77,7 +81,7 @@ class LeaderTaskRunner(ControlLoop):
         return {
             jobs.kind.growth: uids
             for jobs in (self._backfills, *self._jobs)
-            if jobs.refused and jobs.kind.growth and (uids := jobs.paused_queues())
+            if jobs.groups and jobs.kind.growth and (uids := jobs.paused_queues())
         }
 
     def on_turn(self) -> None:

@@ -4,12 +4,14 @@ from typing import Any
 
 import pytest
 
+from cluster.cluster_time import TICK_MS
 from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering.kind import order_of
-from node.control import backfill
+from node.control import backfill, jobs
 from node.control.memory_survey import Survey
 from node.protocols.amqp091.wire import methods
+from node.session.flow_control.charges import JOB_BYTE
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.sizes import Holder
 from tests.management.advice import advice_of
@@ -110,6 +112,24 @@ def test_paused_backfills_count_as_what_a_purge_frees() -> None:
     assert "99 more" in (backlog.alarm() or "")
     grown = Survey(backlog.api.core).finish().by_holder - before
     assert grown[Holder.MESSAGE_INDEX] > max(1_000 * len(names), 3 * grown[Holder.OTHER]), grown
+
+
+def test_alarm_stays_on_while_single_steps_pass() -> None:
+    backlog = Backlog()
+    backlog.set_policy(FAIR)
+    pending = backlog.machine.backfill_pending
+    before = pending[backlog.record.uid]
+    backlog.guard.set_headroom(UNMEASURED_ROOM, [])
+    while pending[backlog.record.uid] == before:
+        backlog.api.alone.wait(1)
+        assert backlog.alarm()
+    backlog.guard.spend(JOB_BYTE.times(UNMEASURED_ROOM.free_bytes))  # the next step awaits a measurement
+    backlog.api.alone.wait(5)
+    assert backlog.alarm()
+    for _ in range(jobs.PAUSE_HOLD_MS // TICK_MS // 5):
+        backlog.guard.spend(JOB_BYTE.times(UNMEASURED_ROOM.free_bytes))
+        backlog.api.alone.wait(5)
+    assert pending and not backlog.alarm()
 
 
 def test_ordered_backlog_becomes_fair_only_as_far_as_there_is_room() -> None:
