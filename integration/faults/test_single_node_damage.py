@@ -101,6 +101,27 @@ def test_shard_whose_checkpoint_is_lost_serves_again(tmp_path: Path) -> None:
         assert drain(node, "kept") == [b"0"]
 
 
+def test_flipped_bit_deep_in_an_old_row_of_the_definitions_costs_nothing(tmp_path: Path) -> None:
+    text, arguments = b"hit-by-damage", {"note": "hit-by-damage".rjust(1000)}
+    with Cluster(tmp_path, nodes=1) as cluster:
+        send_jobs(node := cluster.nodes[0])
+        with connected(node) as channel:
+            channel.exchange_declare("long", durable=True, arguments=arguments)
+        journal = (store := store_of(node)) / "journal.0"
+        assert wait_for(lambda: journal.read_bytes().count(text) > 1, READY_S_MAX, 0.5), "no checkpoint"
+        node.stop()
+        overwrite(journal, text)
+        with reading_file(store) as file:
+            trees = Structure(store, *file)
+            rows = [(leaf, cell) for leaf in trees.walk() if leaf.table == b"rows" for cell in leaf.cells]
+            spans = [trees.value_span(*row) for row in rows if text in trees.value(row[1])]
+        for span in spans:
+            flip(store / "data.mdb", span[900])
+        accept_loss(cluster, "going on relies on one corrected bit", "checkpoint of the definitions")
+        assert node.api("GET", "exchanges/%2F/long")["arguments"] == arguments
+        assert drain(node, "jobs") == JOBS
+
+
 @pytest.mark.parametrize("process", [1, 2])
 def test_node_of_two_processes_names_a_loss_and_serves_the_rest(tmp_path: Path, process: int) -> None:
     """The second process also loses its copy of the definitions."""

@@ -2,10 +2,10 @@
 
 A bit of LMDB's structure is changed only if each page of the file then has exactly one owner, and all counts are right.
 
-A checksum alone cannot justify a change: wider damage passes a search of n bytes by chance, once in 2**28 / n times. So
+A checksum alone cannot justify a change: wider damage passes a search by chance (`CHANCE_BYTES`). So
 a second check must agree. For a record of the journal that is its seal, and for a row in LMDB an equal copy in the
 journal. Only a bit in the first `UNCONFIRMED_BYTES_MAX` of something that is no entry needs none. Values are searched
-only where no peer has a copy.
+only where no peer has a copy. Without a second check, a row of a checkpoint is left to the operator (remains.py).
 
 Each correction writes one byte in place, and is logged, so it needs no space and can be undone.
 """
@@ -45,6 +45,8 @@ VALUE_BYTES_MAX = 32 << 10
 """The time of a search grows with the square of the size."""
 UNCONFIRMED_BYTES_MAX = 256
 """Wider damage passes a search of so many bytes once in a million times."""
+CHANCE_BYTES = 1 << 28
+"""Wider damage passes a search of n bytes once in this / n times: each of its 8 n trials may match two checksums."""
 SEARCHES_MAX = 16
 """In one file. More damage than this does not come from single bits."""
 
@@ -113,7 +115,7 @@ class _Search:
         if bit is None and not (cell.is_table or piece_of(leaf.table, cell.key)):
             with suppress(ValueError, struct.error):
                 check = RowChecks(trees).check_of(leaf.table, cell.key)
-                found = _flipped_bit(value := trees.value(cell), check, self._poll)
+                found = flipped_bit(value := trees.value(cell), check, self._poll)
                 if found is not None and self._is_confirmed(leaf.table, value, found):
                     bit = 8 * span.start + found
         if bit is not None:
@@ -186,7 +188,7 @@ def correct_journal(store: Path, seed: bytes, flushed: int, poll: Poll) -> None:
     stamps = Stamps(seed)
     for file in _journal_files(store):
         for at, stamp in islice(stamps.invalid(_whole_blocks(file), flushed), SEARCHES_MAX):
-            if (bit := _flipped_bit(stamp, partial(stamps.is_valid, above=flushed), poll)) is not None:
+            if (bit := flipped_bit(stamp, partial(stamps.is_valid, above=flushed), poll)) is not None:
                 _flip(file, 8 * at + bit)
         stamped, written = _whole_blocks(file), []
         with suppress(ValueError):  # the replay reports it
@@ -236,9 +238,9 @@ def _search_record(data: memoryview, seed: bytes, poll: Poll) -> Iterator[int | 
 
     if not is_head(data):
         header = data[: record.HEADER_BYTES]  # first, because it has the length of the rest
-        bit = _flipped_bit(header, lambda _: is_head(data), poll)
+        bit = flipped_bit(header, lambda _: is_head(data), poll)
         if bit is None:
-            bit = _flipped_bit(data[: record.head_bytes(bytes(header))], is_head, poll)
+            bit = flipped_bit(data[: record.head_bytes(bytes(header))], is_head, poll)
         yield bit
     if (lengths := record.lengths_at(data, 0, seed)) is None:
         return
@@ -246,11 +248,11 @@ def _search_record(data: memoryview, seed: bytes, poll: Poll) -> Iterator[int | 
         for index, _, offset, length in each.entries + each.live_rows:
             check = partial(schema.entry_is_intact, each.write.group, index)
             if not check(row := data[offset : offset + length]):
-                bit = _flipped_bit(row, check, poll)
+                bit = flipped_bit(row, check, poll)
                 yield None if bit is None else 8 * offset + bit
 
 
-def _flipped_bit(value: Buffer, is_intact: Callable[[Buffer], bool], poll: Poll) -> int | None:
+def flipped_bit(value: Buffer, is_intact: Callable[[Buffer], bool], poll: Poll) -> int | None:
     """A view is changed in place for each trial."""
     view = value if isinstance(value, memoryview) else memoryview(bytearray(value))
     for at in range(len(view) if len(view) <= VALUE_BYTES_MAX else 0):

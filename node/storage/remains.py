@@ -6,6 +6,7 @@ Unlike a rebuild (rebuild.py), it goes on behind lost pages and records. So the 
 import shutil
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -13,7 +14,7 @@ from typing import NamedTuple
 import lmdb
 
 from cluster.types import Entry, EntryKind, HardState
-from node.storage.bit_flips import Poll
+from node.storage.bit_flips import CHANCE_BYTES, SEARCHES_MAX, VALUE_BYTES_MAX, Poll, flipped_bit
 from node.storage.bulk_load import entry_puts
 from node.storage.delta import Delta, GroupDelta
 from node.storage.delta_writer import DeltaWriter
@@ -25,7 +26,7 @@ from node.storage.journal.journal import SEGMENTS
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.decoder import END_KEY, BrokenPage, Cell, Table
 from node.storage.lmdb.meta_table import MetaTable
-from node.storage.lmdb.row_checks import RowChecks, has_entries, piece_of
+from node.storage.lmdb.row_checks import RowChecks, has_entries, is_checkpoint_row, piece_of
 from node.storage.lmdb.structure import Structure, reading_file
 
 TRANSACTION_ROWS_MAX = 256
@@ -43,6 +44,35 @@ class Hole(NamedTuple):
         if self.table.startswith(b"log."):
             return self.table == schema.log_table(group)
         return schema.group_of(self.low) <= group <= schema.group_of(self.high)
+
+
+class Guess(NamedTuple):
+    """A correction that only the checksum of its row supports. Wider damage passes that once in `odds` times."""
+
+    group: int
+    key: bytes
+    odds: int
+
+
+def guess_rows(copy: Environment, poll: Poll) -> list[Guess]:
+    """Correct each row of a checkpoint that is one bit away from its checksum. Serve them only with consent."""
+    table, guesses = copy.tables[b"rows"], []
+    for key, row in list(islice(_damaged_rows(copy, poll), SEARCHES_MAX)):
+        if (bit := flipped_bit(memoryview(row), partial(is_checkpoint_row, key), poll)) is not None:
+            row[bit // 8] ^= 1 << bit % 8
+            with copy.lmdb.begin(write=True) as txn:
+                txn.put(key, row, db=table)
+            guesses.append(Guess(schema.group_of(key), key[4:], CHANCE_BYTES // len(row)))
+    return guesses
+
+
+def _damaged_rows(copy: Environment, poll: Poll) -> Iterator[tuple[bytes, bytearray]]:
+    """Those of checkpoints that are short enough for a search."""
+    with copy.reading() as txn, txn.cursor(copy.tables[b"rows"]) as cursor:
+        for key, row in cursor:
+            poll()
+            if len(row) <= VALUE_BYTES_MAX and not is_checkpoint_row(bytes(key), row):
+                yield bytes(key), bytearray(row)
 
 
 def copy_remains(store: Path, copy: Path, segment_bytes: int, poll: Poll) -> list[Hole]:

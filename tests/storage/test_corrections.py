@@ -1,4 +1,4 @@
-"""A single node changes a bit only if a second check agrees with the checksum."""
+"""A single node changes a bit only if a second check agrees with the checksum, or its operator does."""
 
 from contextlib import closing, suppress
 from pathlib import Path
@@ -13,7 +13,7 @@ from node.storage.journal.blocks import DATA_BYTES
 from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, Harness
 from tests.storage.damage import flip, flip_all
-from tests.storage.flip_campaign import ALONE, MEMBER, open_environment, opener_of
+from tests.storage.flip_campaign import ALONE, MEMBER, accept, open_environment, opener_of
 
 SHARD = 1
 BODY, WRONG_BODY = b"<what the client has sent>", b"<what the disk made of it>"
@@ -61,7 +61,7 @@ def test_flipped_bit_is_corrected(tmp_path: Path, file: str, text: bytes) -> Non
     ],
     ids=["record", "entry", "checkpoint"],
 )
-def test_wider_damage_that_passes_the_search_is_a_named_loss(
+def test_wider_damage_that_passes_the_search_needs_consent(
     tmp_path: Path, file: str, right: bytes, wrong: bytes
 ) -> None:
     """The damage is one bit away from other bytes with a right checksum."""
@@ -69,8 +69,35 @@ def test_wider_damage_that_passes_the_search_is_a_named_loss(
     data = (store / file).read_bytes()
     assert right in data
     (store / file).write_bytes(data.replace(right, wrong[:-1] + bytes([wrong[-1] ^ 1])))
-    with pytest.raises(LossNotAccepted, match="in shard 1"):
+    with pytest.raises(LossNotAccepted, match=r"(in|of) shard 1"):
         read(store)
+
+
+def forget_journal(store: Path) -> None:
+    environment = open_environment(store)
+    environment.close_and_drop_journal(environment.mark)
+    opener_of(store).open(ALONE).environment.close()
+
+
+def test_row_without_a_second_check_is_corrected_only_with_consent(tmp_path: Path) -> None:
+    forget_journal(store := store_with(tmp_path, "data.mdb"))
+    assert flip_all(store / "data.mdb", BODY.upper())
+    for _ in range(2):
+        with pytest.raises(
+            LossNotAccepted, match=r"row 6d of the checkpoint of shard 1.* 871,543 times"
+        ) as refusal:
+            read(store)
+    assert "may lose" not in str(refusal.value)
+    accept(refusal.value)
+    assert read(store) == (BODY, [(b"m", VALUE.upper())])
+
+
+def test_row_with_two_flipped_bits_is_a_named_loss(tmp_path: Path) -> None:
+    forget_journal(store := store_with(tmp_path, "data.mdb"))
+    assert flip_all(store / "data.mdb", b"CLIENT") and flip_all(store / "data.mdb", b"SENT")
+    with pytest.raises(LossNotAccepted, match="may lose all messages in shard 1") as refusal:
+        read(store)
+    assert "relies on" not in str(refusal.value)
 
 
 @pytest.mark.parametrize("spare_bytes", [0, 7, 8])

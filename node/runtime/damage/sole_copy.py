@@ -4,6 +4,9 @@ A group cannot just skip a lost entry: later acks would settle other messages. S
 in a recovery, and then takes the messages of the later entries again. All this is done in a copy. The damaged store
 goes into a quarantine that nothing deletes.
 
+A row of a checkpoint that only its checksum can correct needs the same consent. It is very likely right, and without it
+the whole group would be lost.
+
 On a node of several processes, each group has its only voter in one of them. A replica that does not vote is
 emptied, and the voter fills it again.
 """
@@ -51,7 +54,7 @@ from node.storage.lmdb.row_checks import has_entries
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantine
 from node.storage.rebuild import RebuildCancelled, empty_replica
-from node.storage.remains import Hole, RemainingLog, copy_remains
+from node.storage.remains import Guess, Hole, RemainingLog, copy_remains, guess_rows
 from node.storage.roster_file import ROSTER_FILE
 
 logger = logging.getLogger(__name__)
@@ -127,13 +130,16 @@ def keep_remains(
         holes = copy_remains(store, copy, segment_bytes, poll)
         with closing(open_copy(copy)) as environment:
             is_whole = _replay(environment)
+            guesses = guess_rows(environment, poll)
             groups = [_survey(environment, group, holes, poll) for group in environment.groups()]
             _require_no_peers(store, damage, groups[METADATA_GROUP], roster)
             for each in groups:
                 each.is_cut |= not is_whole
             own, refilled = _divide(groups, roster, ClusterRecords(environment).node)
-            if any(each.loss for each in own):
-                _require_consent(store, damage, own, groups[METADATA_GROUP])
+            kept = {each.group for each in groups if each.has_checkpoint}.difference(refilled)
+            guesses = [each for each in guesses if each.group in kept]
+            if guesses or any(each.loss for each in own):
+                _require_consent(store, damage, own, groups[METADATA_GROUP], guesses)
             is_told = any(each.is_cut for each in own) or (store / NOTICE_FILE).exists()
             for each in own:
                 _rewrite(each, roster, poll, is_told=is_told)
@@ -267,12 +273,16 @@ def _configuration_of(remains: _Remains) -> Configuration:
     return configuration
 
 
-def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains], metadata: _Remains) -> None:
+def _require_consent(
+    store: Path, damage: StoreError, groups: Sequence[_Remains], metadata: _Remains, guesses: Sequence[Guess]
+) -> None:
     """The refusal stops all processes of the node, so each finds its notice before this one serves again."""
     if metadata in groups and not metadata.has_checkpoint:
         raise DamagedStore("the checkpoint of the definitions is lost")
     queues = _queues_by_group(metadata.log) if metadata.has_checkpoint else {}
-    report = "".join([f"{line}\n" for line in _describe(groups, queues, None)]).encode(errors="replace")
+    corrections = list(map(_describe_guess, guesses))
+    lines = [*_describe(groups, queues, None), *corrections]
+    report = "".join([f"{line}\n" for line in lines]).encode(errors="replace")
     loss = "; ".join(_describe(groups, queues, NAMED_QUEUES_MAX))
     consent = store.absolute() / f"{CONSENT_PREFIX}{zlib.crc32(report):08x}"
     if not consent.exists():
@@ -280,11 +290,24 @@ def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains]
             if other.exists() and any(each.is_cut for each in groups):
                 fsync.write(other / NOTICE_FILE, b"")
         fsync.write(store / LOSS_FILE, report)
+        costs = [f"may lose {loss}"] * bool(loss) + [f"relies on {each}" for each in corrections]
         raise LossNotAccepted(
-            f"{damage}; no other node has a copy, and going on may lose {loss} (see {store / LOSS_FILE}): "
-            f"restore a backup, or go on without them: run `touch {shlex.quote(str(consent))}` and start again"
+            f"{damage}; no other node has a copy, and going on {', and '.join(costs)} (see {store / LOSS_FILE}): "
+            f"restore a backup, or go on {'all the same' if corrections else 'without them'}: "
+            f"run `touch {shlex.quote(str(consent))}` and start again"
         )
-    logger.error("as its operator has accepted, this node may have lost %s", loss)
+    if loss:
+        logger.error("as its operator has accepted, this node may have lost %s", loss)
+    for each in corrections:
+        logger.warning("as its operator has accepted, this node relies on %s", each)
+
+
+def _describe_guess(guess: Guess) -> str:
+    owner = "the definitions" if guess.group == METADATA_GROUP else f"shard {guess.group}"
+    return (
+        f"one corrected bit in row {guess.key.hex()} of the checkpoint of {owner}, "
+        f"which only a checksum supports: wider damage passes for such a bit once in {guess.odds:,} times"
+    )
 
 
 def _describe(

@@ -56,7 +56,7 @@ class RowChecks:
             index, _ = schema.split_log_key(key[4:] if table == b"live" else key)
             return partial(schema.entry_is_intact, group, index)
         if table == b"rows":
-            return partial(_is_checkpoint_row, key)
+            return partial(is_checkpoint_row, key)
         if (table, key) == (b"meta", meta_table.FORMAT):
             return _is_format if self._find(table, b"groups") is not None else lambda _: True
         if table == b"meta" and self._has_older_format:
@@ -105,7 +105,7 @@ def _is_full(cell: Cell | None) -> bool:
     return cell is not None and cell.size_bytes == schema.PIECE_BYTES_MAX
 
 
-def _is_checkpoint_row(key: bytes, value: Buffer) -> bool:
+def is_checkpoint_row(key: bytes, value: Buffer) -> bool:
     try:
         schema.decode_row(schema.group_of(key), key[4:], [value])
     except CorruptRow:
