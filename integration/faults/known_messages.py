@@ -101,6 +101,8 @@ def _read_queue(channel: Channel, name: str, last: bytes) -> list[bytes]:
         while last not in found[-1:]:
             _, _, properties, body = deliveries.get(timeout=ANSWER_S_MAX)
             found.append(_checked(properties.message_id, body))
+    if channel.is_closed:  # a node that restarts for its damage has not shown what it has
+        raise ConnectionResetError(f"the reader of {name} has lost its channel")
     return found
 
 
