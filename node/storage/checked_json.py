@@ -1,13 +1,13 @@
 """The small JSON files of a data directory. Most flipped bits leave valid JSON, so each object has a checksum.
 
-It is one more field, which older releases ignore and do not write.
+It is one more field, which older releases ignore and do not write. It is a CRC-32, because the command line imports
+this module on systems without the libraries of a node.
 """
 
 import json
+import zlib
 from collections.abc import Mapping
 from typing import Any
-
-from node.storage.checksum import checksum
 
 _FIELD = "checksum"
 
@@ -27,4 +27,4 @@ def decode(data: bytes) -> dict[str, Any]:
 
 
 def _checksum_of(fields: Mapping[str, Any]) -> int:
-    return checksum(json.dumps(fields, sort_keys=True).encode())
+    return zlib.crc32(json.dumps(fields, sort_keys=True).encode())
