@@ -160,11 +160,10 @@ class Engine:
                 self.id_timers.rearm(queue)
                 yield
         self.refcounts = EntryRefCounts()
-        for number, queue in enumerate(stored.values(), 1):
-            self.refcounts.add_loaded(queue)
-            if not number % STEP_TIMERS_MAX:
-                yield
-        yield
+        loaded = list(stored.values())
+        for start in range(0, len(loaded), STEP_TIMERS_MAX):
+            self.refcounts.add_loaded(loaded[start : start + STEP_TIMERS_MAX])
+            yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
         self.with_many_names = {uid: None for uid, queue in queues.items() if queue.kind.has_many_names}

@@ -93,22 +93,21 @@ class EntryRefCounts(Mapping[int, int]):
         self._has_more_dead = False  # the last `take_dead` could not return all
         self.is_counting = False
         self.recent.uncounted_until_index = 0
-        for queue in queues:
-            self.add_loaded(queue)
+        self.add_loaded(queues)
 
-    def add_loaded(self, queue: Queue) -> None:
-        """Count the messages of a queue, before anything else is done with the counts."""
-        if queue.has_no_message_state:
-            return
+    def add_loaded(self, queues: Iterable[Queue]) -> None:
+        """Count the messages of these queues, before anything else is done with the counts."""
         recent = self.recent
-        for block in queue.blocks():
-            self._uncounted_blocks.append(block)
-            self.is_counting = True
-            recent.uncounted_until_index = max(
-                recent.uncounted_until_index, columns.bounds(block, LOG_INDEX)[1]
-            )
-        for run in queue.unpacked_runs():
-            recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
+        for queue in queues:
+            if queue.has_no_message_state:
+                continue
+            for block in queue.blocks():
+                self._uncounted_blocks.append(block)
+                self.is_counting = True
+                last_index = columns.bounds(block, LOG_INDEX)[1]
+                recent.uncounted_until_index = max(recent.uncounted_until_index, last_index)
+            for run in queue.unpacked_runs():
+                recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
 
     def __getitem__(self, index: int) -> int:
         self.count_all()
