@@ -65,6 +65,8 @@ SMALL_STEPS: tuple[tuple[Any, str, int], ...] = (
 FIXED_LINES = 2_700
 """For a step's own command or queue, whatever its size."""
 ITEM_LINES = 150
+RETURN_ITEMS = 2
+"""A message that comes back is sorted into a packed block, which takes about 250 lines."""
 SCANNED_LINES = 15
 JOB_ITEM_LINES = 1_200
 """A job reads a message, and may route it and encode it again."""
@@ -264,9 +266,8 @@ class _Counts(NamedTuple):
                 sub, before.by_queue.get(uid, nothing), self.by_queue.get(uid, nothing)
             )
             released = min(max(delayed, 0), engine.DUE_RUNS_PER_APPLY_MAX)
-            most = max(
-                most, abs(ready + unacked + delayed) + max(unacked, 0) + released + sum(map(abs, others))
-            )
+            returned = RETURN_ITEMS * (max(unacked, 0) + released)
+            most = max(most, abs(ready + unacked + delayed) + returned + sum(map(abs, others)))
         return most + min(max(before.slices_left - self.slices_left, 0), engine.ASSIGN_SLICES_MAX)
 
 
