@@ -74,11 +74,11 @@ MUTANTS: list[tuple[Any, int]] = [
     (step_of_a_fanout_counts_queues_but_not_messages, 3),
     (entry_is_one_step, 3),
     (timers_of_all_queues_fire_in_one_step, 2),
-    (sessions_of_a_node_end_in_one_step, 2),
+    (sessions_of_a_node_end_in_one_step, 6),
     (checkpoint_is_one_step, 1),
     (checkpoint_is_rewritten_in_one_step, 1),
     (state_is_loaded_in_one_step, 1),
 ]
-JOB_MUTANTS: list[tuple[Any, int]] = [(dead_letters_of_a_queue_are_sent_in_one_step, 1)]
+JOB_MUTANTS: list[tuple[Any, int]] = [(dead_letters_of_a_queue_are_sent_in_one_step, 2)]
 for _mutant, _ in MUTANTS + JOB_MUTANTS:
     _mutant.found_as = "long step"
