@@ -4,11 +4,14 @@ import resource
 import struct
 from collections.abc import Callable
 
+import pika
+
 from integration.harness import PROGRAM, Node
 from integration.helpers.raw_client import BODY, CONTENT, Raw, frame, publish, short
 
 BURST = 2000
 QUEUE = "many"
+NUMBER = b"#" * 12
 DAY_MS = 86_400_000
 BEGIN, END = publish(1, QUEUE), frame(BODY, 1, bytes(16))
 
@@ -36,6 +39,14 @@ def expiring(number: int) -> bytes:
         + frame(CONTENT, 1, struct.pack(">HHQH", 60, 0, 16, 0x100) + short(str(scattered_ms(number))))
         + END
     )
+
+
+def numbered(header: str, *, exchange: str = "", queue: str = QUEUE) -> Callable[[int], bytes]:
+    """Makes small messages for a queue or an exchange, each with its number in a header."""
+    properties = pika.BasicProperties(delivery_mode=2, headers={header: NUMBER.decode()})
+    frames = pika.frame.Method(1, pika.spec.Basic.Publish(exchange=exchange, routing_key=queue)).marshal()
+    frames += pika.frame.Header(1, 1, properties).marshal() + pika.frame.Body(1, b"x").marshal()
+    return lambda number: frames.replace(NUMBER, b"%012d" % number)
 
 
 def fill(node: Node, message: Callable[[int], bytes], count: int) -> None:

@@ -5,12 +5,13 @@ import re
 import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
 from integration import fork_server
 from integration.harness import HOST, PROGRAM, Cluster, Node, wait_for
-from integration.limits.many_messages import capped
+from integration.limits.many_messages import QUEUE, capped, fill, numbered
 from integration.limits.tenants import channel_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -18,6 +19,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 Limit = Callable[[], contextlib.AbstractContextManager[tuple[str, ...]]]
 
 KEPT = [b"%d" % number for number in range(100)]
+UNIQUE_JOBS = 1_500_000
 LARGE_QUEUES = [f"large-{number:04}" for number in range(300)]
 
 
@@ -58,6 +60,26 @@ def _delete_large_queues(node: Node) -> None:
         node.api("DELETE", f"queues/%2F/{name}")
 
 
+def _publish_unique_jobs(node: Node) -> None:
+    policy = {"pattern": f"^{QUEUE}$", "definition": {"message-deduplication": True}}
+    node.api("PUT", "policies/%2F/unique", policy)
+    node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
+    fill(node, numbered("x-deduplication-header"), UNIQUE_JOBS)
+
+
+class Excess(NamedTuple):
+    """`holder`: words by which the alarm names it."""
+
+    grow: Callable[[Node], None]
+    holder: str
+    free: Callable[[Node], object]
+
+
+DELETED = Excess(_declare_large_queues, "queues", _delete_large_queues)
+PURGED = Excess(_publish_unique_jobs, QUEUE, lambda node: _as_operator(node, "purge", QUEUE))
+UNDONE = Excess(_publish_unique_jobs, QUEUE, lambda node: _as_operator(node, "policies", "delete", "unique"))
+
+
 def _alarms(node: Node) -> dict[str, str]:
     return {alarm["name"]: alarm["text"] for alarm in node.status()["alarms"]}
 
@@ -69,7 +91,7 @@ def _as_operator(node: Node, *arguments: str) -> str:
     return done.stdout
 
 
-def _recover(directory: Path, nodes: int, limit: Limit) -> None:
+def _recover(directory: Path, nodes: int, limit: Limit, excess: Excess = DELETED) -> None:
     with contextlib.ExitStack() as stack:
         programs = [stack.enter_context(limit()) for _ in range(nodes)]
         cluster = stack.enter_context(Cluster(directory, nodes=nodes, is_relayed=False))
@@ -78,7 +100,7 @@ def _recover(directory: Path, nodes: int, limit: Limit) -> None:
         first.api("PUT", "permissions/%2F/operator", dict.fromkeys(("configure", "write", "read"), ".*"))
         first.api("PUT", "queues/%2F/kept", {"durable": True})
         _publish(first, KEPT)
-        _declare_large_queues(first)
+        excess.grow(first)
         for node in cluster.nodes:
             node.kill()
         for node, program in zip(cluster.nodes, programs, strict=True):
@@ -89,9 +111,9 @@ def _recover(directory: Path, nodes: int, limit: Limit) -> None:
             assert wait_for(lambda node=node: "swapped out" in _alarms(node).get("memory", ""), 60), (
                 node.log()
             )
-        assert wait_for(lambda: "queues" in _as_operator(last, "status").partition("held by")[2], 120, 1)
+        assert wait_for(lambda: excess.holder in _as_operator(last, "status").partition("held by")[2], 120, 1)
 
-        _delete_large_queues(last)
+        excess.free(last)
 
         assert wait_for(lambda: not any(map(_alarms, cluster.nodes)), 180, 0.5), _alarms(first)
         _publish(last, [b"new"])
@@ -120,3 +142,10 @@ def test_operator_deletes_the_queues_that_do_not_fit(tmp_path: Path) -> None:
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_all_nodes_recover_under_each_limit(tmp_path: Path, nodes: int, limit: Limit) -> None:
     _recover(tmp_path, nodes, limit)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("excess", [PURGED, UNDONE], ids=["purge", "policy"])
+def test_operator_frees_the_ids_of_a_backlog_that_do_not_fit(tmp_path: Path, excess: Excess) -> None:
+    _recover(tmp_path, 1, _under_rlimit, excess)
