@@ -6,7 +6,9 @@ from copy import deepcopy
 import pytest
 
 from cluster.replication.state_machine import ApplyContext
+from cluster.replication.version import RELEASE_1_0
 from node.broker.queues import commands
+from node.broker.queues.handlers.arrival import STEP_QUEUES_MAX
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state.lane import Lane
@@ -76,6 +78,15 @@ def test_the_first_entry_after_a_load_and_the_end_of_a_vhost_can_pause() -> None
     for index, command in enumerate([commands.tick(), mqtt.drop_vhost(1)], driver.index + 1):
         assert len(list(machine.apply_in_steps(ApplyContext(index, driver.ts, 1), b"".join(command), 0))) > 3
     assert not machine.state_of(MqttState).vhosts()
+
+
+def test_a_fanout_can_pause_in_a_group_of_release_1_0() -> None:
+    driver = Driver()
+    driver.machine.version = RELEASE_1_0
+    create(driver)
+    meta, command = ApplyContext(driver.index + 1, driver.ts, 1), b"".join(enqueue(UIDS, 2))
+    assert len(list(driver.machine.apply_in_steps(meta, command, 0))) >= len(UIDS) // STEP_QUEUES_MAX
+    assert {driver.machine.counts(uid)[0] for uid in UIDS} == {2}
 
 
 def test_shared_tables_stay_empty() -> None:

@@ -1,8 +1,12 @@
 """Applies the enqueue commands. A deleted queue takes and drops messages; one that has moved away rejects them."""
 
+from collections.abc import Callable, Iterable
+from functools import partial
+
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from cluster.replication.version import RELEASE_0_4, RELEASE_0_5, RELEASE_1_0, RELEASE_1_1
+from node.broker.effects import Refusal
 from node.broker.queues.commands import IF_HAS_CONSUMER_BIT, MalformedCommand, MessageOptions
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
@@ -17,7 +21,7 @@ from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.tracing import decode_trace
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout.enqueue import QUEUES_MIN, Fanout
-from node.broker.queues.handlers.arrival import STEP_ARRIVALS_MAX, offer_to_queues, reply_to_enqueue
+from node.broker.queues.handlers.arrival import STEP_ARRIVALS_MAX, by_step, offer_to_queues, reply_to_enqueue
 from node.broker.queues.state.queue import Queue
 from node.message import codec
 
@@ -52,12 +56,28 @@ def enqueue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
     except ValueError as error:  # the data ends before the records do
         raise MalformedCommand from error
     head = (request_id, command_offset, count, options)
+    if queues[1:] and engine.version < RELEASE_1_1:
+        offer = partial(offer_to_queues, engine, meta, data, head, sizes=sizes, size_bytes=size_bytes)
+        reply = partial(reply_to_enqueue, engine, meta, data, head, uids, missing=missing)
+        return _offer_in_steps(by_step(queues, count), offer, reply)
     rejected = offer_to_queues(engine, meta, data, head, queues, sizes, size_bytes)
     if missing or rejected or engine.effects.unreported_overflows or request_id == NO_REFUSAL_EXPECTED_BIT:
         reply_to_enqueue(engine, meta, data, head, uids, missing=missing, rejected=rejected)
     elif request_id:
         engine.effects.reply(meta, request_id, 0)
     return None
+
+
+def _offer_in_steps(
+    steps: Iterable[list[Queue]], offer: Callable[[list[Queue]], list[Refusal]], reply: Callable[..., None]
+) -> Steps[None]:
+    """For a group whose rules `Fanout` does not follow."""
+    rejected: list[Refusal] = []
+    for number, queues in enumerate(steps):
+        if number:
+            yield
+        rejected += offer(queues)
+    reply(rejected=rejected)
 
 
 def _is_long_work(engine: Engine, uids: tuple[int, ...], options: MessageOptions | None) -> bool:
