@@ -17,11 +17,10 @@ from pika.spec import Basic, Queue
 from integration.harness import PROGRAM, Cluster, Node, wait_for
 from integration.helpers.raw_client import METHOD, Raw
 from integration.helpers.relayed_mode import not_relayed
-from integration.limits.main_job import SCENE_S_MAX, run_beside_main_job
-from integration.limits.many_messages import QUEUE, capped, fill
+from integration.limits.main_job import SCENE_S_MAX, data_bytes, run_beside_main_job
+from integration.limits.many_messages import QUEUE, capped, fill, numbered
 
 CAP_BYTES = 512 << 20
-NUMBER = b"#" * 12
 FAIR = {"x-fair-by": "header:customer"}
 PREFETCH = 500
 
@@ -51,7 +50,7 @@ def test_events_with_ids_reach_each_queue_of_a_wide_fanout(small: Cluster, queue
                 client.send(_frame(Queue.Declare(queue=name, durable=True, nowait=True)))
                 client.send(_frame(Queue.Bind(queue=name, exchange="amq.fanout", nowait=True)))
             assert client.is_alive()
-        event = _numbered("x-dedup-id", exchange="amq.fanout")
+        event = numbered("x-dedup-id", exchange="amq.fanout")
         fill(second, event, events)
         fill(third, lambda number: event(events - 1 - number), 1_000)  # resends
         with _client(first) as client:
@@ -67,7 +66,7 @@ def test_worker_nacks_each_job_of_a_fair_queue(small: Cluster) -> None:
 
     def scene() -> None:
         first.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True, "arguments": FAIR})
-        fill(first, _numbered("customer"), jobs)
+        fill(first, numbered("customer"), jobs)
         with _client(second) as worker:
             worker.send(_frame(Basic.Qos(prefetch_count=PREFETCH)) + _frame(Basic.Consume(queue=QUEUE)))
             for tag in range(1, jobs + 1):
@@ -87,7 +86,7 @@ def test_keys_that_have_used_their_daily_rate_raise_no_alarm(small: Cluster) -> 
     arguments = FAIR | {"x-key-delivery-rate": "1/D"}
 
     def remind(worker: Raw, queue: str) -> None:
-        reminder = _numbered("customer", queue=queue)
+        reminder = numbered("customer", queue=queue)
         first.api("PUT", f"queues/%2F/{queue}", {"durable": True, "arguments": arguments})
         worker.send(_frame(Basic.Consume(queue=queue, no_ack=True)))
         for start in range(0, users, step):
@@ -102,6 +101,29 @@ def test_keys_that_have_used_their_daily_rate_raise_no_alarm(small: Cluster) -> 
             for queue in ("mail", "push", "text"):
                 remind(worker, queue)
         assert _alarms(small) == {}
+
+    run_beside_main_job(small, scene)
+
+
+def test_policy_on_a_backlog_pauses_outlasts_a_kill_and_is_undone(small: Cluster) -> None:
+    """The nodes are three quarters full already. Otherwise the ids of many millions of jobs would fit."""
+    first, second, third = small.nodes
+    jobs = 1_500_000
+    policy = {"pattern": f"^{QUEUE}$", "definition": {"message-deduplication": True}}
+
+    def scene() -> None:
+        first.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
+        fill(first, numbered("x-deduplication-header"), jobs)
+        _declare_large_queues(first, until=lambda: data_bytes(first) > CAP_BYTES * 3 // 4)
+        second.api("PUT", "policies/%2F/fair", policy)
+        assert _eventually(lambda: "undo the policy" in _alarms(small).get("work_paused", ""))
+        third.kill()
+        third.start()
+        small.wait_ready(timeout_s=SCENE_S_MAX)
+        second.api("DELETE", "policies/%2F/fair")
+        _await_no_alarm(small)
+        with _client(third) as client:
+            assert _count(client, QUEUE) == jobs
 
     run_beside_main_job(small, scene)
 
@@ -132,13 +154,13 @@ def test_alarm_ends_when_the_containers_are_resized(tmp_path: Path) -> None:
     run_beside_main_job(cluster, scene)
 
 
-def _declare_large_queues(node: Node) -> None:
-    """Until the node refuses one."""
+def _declare_large_queues(node: Node, until: Callable[[], bool] = lambda: False) -> None:
+    """It ends at the latest when the node refuses one."""
     with _client(node) as client:
         for number in range(CAP_BYTES // 100_000):
             note = {"x-note": f"{number:05}" * 20_000}
             client.send(_frame(Queue.Declare(queue=f"q{number}", durable=True, arguments=note)))
-            if not _is_answered(client):
+            if not _is_answered(client) or until():
                 return
 
 
@@ -160,14 +182,6 @@ def _client(node: Node) -> Iterator[Raw]:
 
 def _frame(request: Any) -> bytes:
     return pika.frame.Method(1, request).marshal()
-
-
-def _numbered(header: str, *, exchange: str = "", queue: str = QUEUE) -> Callable[[int], bytes]:
-    """Makes small messages for a queue or an exchange, each with its number in a header."""
-    properties = pika.BasicProperties(delivery_mode=2, headers={header: NUMBER.decode()})
-    frames = _frame(Basic.Publish(exchange=exchange, routing_key=queue))
-    frames += pika.frame.Header(1, 1, properties).marshal() + pika.frame.Body(1, b"x").marshal()
-    return lambda number: frames.replace(NUMBER, b"%012d" % number)
 
 
 def _count(client: Raw, queue: str) -> int:
