@@ -99,9 +99,14 @@ def _mark_saved(state: MqttState) -> None:
 
 def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> Steps[None]:
     """Fill a new state. Each row is freed as it is decoded. Raises ValueError for a malformed row."""
-    rows.sort(key=_restore_order, reverse=True)
+    ordered = []
     while rows:
-        key, value = rows.pop()
+        ordered.append((_restore_order(rows[-1]), *rows.pop()))
+        if not len(ordered) % STEP_ROWS_MAX:
+            yield
+    ordered.sort(reverse=True)
+    while ordered:
+        _, key, value = ordered.pop()
         if key[:2] not in _ROW_READERS:
             raise ValueError(f"row {key!r} is not of a queue machine")
         reader = FieldReader(value)

@@ -8,12 +8,13 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
-from node.broker.queues.mqtt import lifecycle, pages, queries
+from node.broker.queues.mqtt import lifecycle, pages, queries, rows
 from node.broker.queues.mqtt.commands import Retained
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import timer_heap
 from node.storage.lmdb.schema import ROW_KEY_BYTES_MAX
 from tests.broker.queues.mqtt.shard import VHOST, Shard
+from tests.counting import counted
 
 
 def store(shard: Shard, *items: Retained, **options: int) -> Any:
@@ -160,3 +161,20 @@ def test_longest_names_fit_into_the_store() -> None:
     shard.close(shard.open(name, will=b"will"))
     shard.submit(mqtt.await_will(1, VHOST, name))
     assert max(len(key) for key, _ in shard.machine.checkpoint(full=True)) < ROW_KEY_BYTES_MAX
+
+
+def test_no_step_of_a_load_grows_with_the_retained_messages() -> None:
+    def longest_step(count: int) -> int:
+        shard = Shard()
+        store(shard, *named(*map(str, range(count))), count_max=count)
+        state, lines, saved = MqttState(), [], shard.machine.checkpoint(full=True)
+        steps = rows.restore(state, [row for row in saved if row[0].startswith(rows.PREFIX)])
+        has_ended = False
+        while not has_ended:
+            with counted() as work:
+                has_ended = next(steps, True) is not None
+            lines.append(work.lines)
+        assert state.counts()[2] == count
+        return max(lines)
+
+    assert longest_step(1_000) < 1.2 * longest_step(250)
