@@ -1,7 +1,7 @@
 """The memory of one queue, by its holders. `tests/sim/checks/memory.py` compares it with the real objects."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from itertools import chain
 from sys import getsizeof
 from typing import Final
@@ -61,6 +61,8 @@ def count_queue_memory(queue: Queue, sizes: Sizes) -> None:
         queue.kind.count_memory(uid, sizes)
         _count_unpacked(queue, sizes)
         _count_blocks(queue, sizes)
+    if queue.backfill_floors is not None:
+        sizes.add(Holder.MESSAGE_INDEX, _floors_bytes(queue, queue.backfill_floors.blocks()), uid=uid)
     sizes.add(Holder.QUEUES, own_bytes)
     if consumers.by_key or consumers.dirty:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
@@ -155,6 +157,13 @@ def _blocks_by_holder(queue: Queue) -> defaultdict[Holder, list[bytes]]:
     if isinstance(kind, KeyedKind):
         blocks[Holder.KEY_RATES] += kind.limits.buckets.blocks()
     return blocks
+
+
+def _floors_bytes(queue: Queue, blocks: Collection[bytes]) -> int:
+    """Until its next step, a backfill also keeps the blocks that the queue has replaced or dropped."""
+    present = set(map(id, queue.blocks()))
+    stale_bytes = sum([len(each) + STRING_OVERHEAD_BYTES for each in blocks if id(each) not in present])
+    return LANE_BYTES + PAIR_BYTES * len(blocks) + stale_bytes
 
 
 def _consumers_bytes(queue: Queue) -> int:

@@ -11,7 +11,9 @@ from node.broker.queues import commands
 from node.broker.queues.handlers.arrival import STEP_QUEUES_MAX
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
+from node.broker.queues.state import columns
 from node.broker.queues.state.lane import Lane
+from node.broker.queues.state.rewrite import BackfillFloors
 from node.broker.queues.state.runs import LOG_INDEX, PLAIN_TRAITS
 from node.broker.queues.state.unused import EMPTY_DICT, EMPTY_LIST, FIFO_LIST_LENGTH_MAX
 from node.control.memory_survey import Survey
@@ -87,6 +89,16 @@ def test_a_fanout_can_pause_in_a_group_of_release_1_0() -> None:
     meta, command = ApplyContext(driver.index + 1, driver.ts, 1), b"".join(enqueue(UIDS, 2))
     assert len(list(driver.machine.apply_in_steps(meta, command, 0))) >= len(UIDS) // STEP_QUEUES_MAX
     assert {driver.machine.counts(uid)[0] for uid in UIDS} == {2}
+
+
+def test_blocks_that_only_a_backfill_keeps_are_counted() -> None:
+    driver = Driver()
+    create(driver)
+    before = Survey(driver.machine).finish().by_holder.total()
+    floors = driver.machine.stored_queues()[UIDS[0]].backfill_floors = BackfillFloors()
+    dropped = columns.encode([range(first, first + 5_000, 5) for first in range(4)])
+    floors.of([dropped], 1)
+    assert Survey(driver.machine).finish().by_holder.total() >= before + len(dropped)
 
 
 def test_shared_tables_stay_empty() -> None:

@@ -4,7 +4,7 @@ Mostly they are next to each other. But after random delays, each block has a fe
 remembers which blocks it can skip, and changes a block without unpacking it.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
@@ -26,6 +26,9 @@ class BackfillFloors:
         self.extended_index = 0
         self._floor_by_block: dict[bytes, int] = {}
         self._first_pending_index = 0
+
+    def blocks(self) -> Collection[bytes]:
+        return self._floor_by_block.keys()
 
     def of(self, blocks: Iterable[bytes], first: int) -> Mapping[bytes, int]:
         """`first` is the first entry that is left. Only the blocks that had runs before it are read again."""
