@@ -8,7 +8,7 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
-from node.broker.queues.mqtt import lifecycle, pages, queries, rows
+from node.broker.queues.mqtt import lifecycle, pages, queries
 from node.broker.queues.mqtt.commands import Retained
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import timer_heap
@@ -167,14 +167,14 @@ def test_no_step_of_a_load_grows_with_the_retained_messages() -> None:
     def longest_step(count: int) -> int:
         shard = Shard()
         store(shard, *named(*map(str, range(count))), count_max=count)
-        state, lines, saved = MqttState(), [], shard.machine.checkpoint(full=True)
-        steps = rows.restore(state, [row for row in saved if row[0].startswith(rows.PREFIX)])
+        machine, lines = shard.machine.blank(), []
+        steps = machine.restore_in_steps(shard.machine.checkpoint(full=True))
         has_ended = False
         while not has_ended:
             with counted() as work:
                 has_ended = next(steps, True) is not None
             lines.append(work.lines)
-        assert state.counts()[2] == count
+        assert machine.state_of(MqttState).counts()[2] == count
         return max(lines)
 
     assert longest_step(1_000) < 1.2 * longest_step(250)
