@@ -16,6 +16,7 @@ from node.broker.metadata.audit.trail import WINDOW_MS
 from node.broker.metadata.audit.wording import sentence
 from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
+from node.broker.metadata.stepping import STEP_ITEMS
 from node.broker.version import Behaviour
 from tests.broker.golden_commands import make_change
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, queue
@@ -331,6 +332,16 @@ def test_busy_user_who_comes_last_leaves_the_shared_section() -> None:
         driver.do(queue(f"q{number}"), user=f"u{number}")
     driver.do(*[queue(f"a{number}") for number in range(50)])
     assert len(driver.records(owner="ann")) == 50 - trail.BUSY_USER_RECORDS_MIN
+
+
+def test_archived_records_are_dropped_in_steps() -> None:
+    driver = Audited()
+    driver.do(*[queue(f"q{number}") for number in range(2 * STEP_ITEMS)])
+    held = driver.machine.audit.outboxes
+    ((stream, records),) = held.by_stream.items()
+    *_, last_archived, newest = records
+    assert list(held.drop_archived(ApplyContext(1, driver.now_ms, NODE), stream, last_archived))
+    assert list(held.by_stream[stream]) == [newest]
 
 
 def test_section_is_freed_when_its_records_have_ended() -> None:

@@ -1,12 +1,15 @@
 """The newest audit records, until their streams have them, and the sections that they belong to."""
 
 from collections import OrderedDict
+from itertools import takewhile
 from typing import Final, NamedTuple
 
 from cluster.replication.state_machine import ApplyContext
+from cluster.replication.steps import Steps
 from node.broker.metadata.audit.sections import OTHER_USERS, ByteQuotas, Owner, Section, streams_of
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext
+from node.broker.metadata.stepping import each_in_steps
 
 OUTBOXES_BYTES_MAX: Final = 16 << 20
 """Of all sections. They fill only while their shard is out of reach, and are shared like the trail itself."""
@@ -59,9 +62,9 @@ class AuditOutboxes:
                 self.note_displaced(stream, oldest.at_ms)
                 owed_bytes -= len(oldest.text)
 
-    def drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> None:
-        while stream in self.by_stream and next(iter(self.by_stream[stream])) <= last_id:
-            self._drop_oldest(stream)
+    def drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> Steps[None]:
+        archived = takewhile(last_id.__ge__, self.by_stream.get(stream, ()))
+        yield from each_in_steps(archived, lambda _: self._drop_oldest(stream))
         if stream in self.sections:
             self.put_section(self._section_row_uids[stream], self.sections[stream]._replace(used_ms=meta.ts))
 

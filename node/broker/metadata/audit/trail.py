@@ -241,8 +241,8 @@ class AuditTrail(MetadataPart):
     def _apply_detail(self, meta: ApplyContext, joined: str, messages: int) -> None:
         self._detail = read_detail(joined, messages)
 
-    def _apply_drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> None:
-        self.outboxes.drop_archived(meta, stream, last_id)
+    def _apply_drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> Steps[None]:
+        yield from self.outboxes.drop_archived(meta, stream, last_id)
         self._end_window(meta)
 
     def _apply_note_displaced(self, meta: ApplyContext, stream: int, until_ms: int) -> None:
