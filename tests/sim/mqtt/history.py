@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from tests.sim.cluster import SimCluster
     from tests.sim.sockets import SimSocket
 
-FOREIGN = "chain/"
+FOREIGN = ("chain/", "greedy-")
 """Such topics are another part's. Clients that subscribe to everything only acknowledge their messages."""
 
 
