@@ -514,6 +514,8 @@ class Host:
         self.quiescence.drop_peer(node)
         self.health.update()
         self._runner.peer_up(node)
+        self.senders.end_transfers_to(node)
+        self.receivers.repeat_answers(node)
         self.transients.own.repeat_reply(node)
 
     def peer_down(self, node: int, *, refused: bool) -> None:

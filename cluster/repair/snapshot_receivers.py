@@ -86,6 +86,8 @@ class SnapshotReceivers:
         self._malformed_senders: dict[int, int] = {}
         self._answers_awaiting_write: deque[_DeferredReply] = deque()
         self._throttled_answers: list[_DeferredReply] = []
+        # By group: the last answer that has left, and to whom.
+        self._last_answers: dict[int, tuple[int, SnapshotAccept | SnapshotPartReply]] = {}
         self.is_busy = False  # answers may wait, and any turn may send one
         self._keepalive_at_ms = 0
         messenger.on(SnapshotOffer, self._receive_offer)
@@ -100,6 +102,17 @@ class SnapshotReceivers:
         self._receivers.pop(gid, None)
         self._completed_indexes.pop(gid, None)
         self._loads.pop(gid, None)
+        self._last_answers.pop(gid, None)
+
+    def repeat_answers(self, node: int) -> None:
+        """The link is new, and the old one may have lost them. The sender need not have noticed the break."""
+        for sender, answer in self._last_answers.values():
+            if sender == node:
+                self._messenger.send(node, answer)
+
+    def _answer(self, node: int, answer: SnapshotAccept | SnapshotPartReply) -> None:
+        self._last_answers[answer.group] = node, answer
+        self._messenger.send(node, answer)
 
     def drop_outdated(self) -> None:
         """Free the rows of transfers from an earlier term. The next leader may need no snapshot to replace them."""
@@ -136,12 +149,12 @@ class SnapshotReceivers:
         if part.group in self._loads and self._loads[part.group].answer.receiver.matches(node, part):
             return
         if receiver is None or not receiver.matches(node, part) or not receiver.add(part):
-            self._messenger.send(node, reply._replace(ok=False))
+            self._answer(node, reply._replace(ok=False))
             return
         if self.is_too_large(receiver):
             del self._receivers[part.group]
             group.throttle.back_off()
-            self._messenger.send(node, reply._replace(ok=False))
+            self._answer(node, reply._replace(ok=False))
             return
         receiver.moved_at_ms = self._clock.now_ms
         self.received_bytes += (size_bytes := part_bytes(part))
@@ -224,7 +237,7 @@ class SnapshotReceivers:
                 answer.receiver.moved_at_ms = now_ms  # it waits for this node alone
                 self._throttled_answers.append(answer)
             else:
-                self._messenger.send(answer.receiver.sender, answer.message)
+                self._answer(answer.receiver.sender, answer.message)
         self.is_busy = bool(self._answers_awaiting_write or self._throttled_answers or self._loads)
         if (self._throttled_answers or self._loads) and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS

@@ -185,10 +185,14 @@ class SnapshotSenders:
         group.raft.report_snapshot(key[1], ok=ok, index=sender.meta.index)
         group.touch()
 
-    def drop_peer(self, node: int) -> None:
-        """A peer has a new process, or is removed: give up the transfers to it."""
+    def end_transfers_to(self, node: int) -> None:
+        """The link is new, and the old one may have lost an offer or a part. The next transfer resumes."""
         for key in [key for key in self.transfers if key[1] == node]:
             self._end_transfer(key, ok=False)
+
+    def drop_peer(self, node: int) -> None:
+        """A peer has a new process, or is removed."""
+        self.end_transfers_to(node)
         self._completed_indexes = {
             key: index for key, index in self._completed_indexes.items() if key[1] != node
         }

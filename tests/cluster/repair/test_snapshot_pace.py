@@ -8,7 +8,14 @@ import pytest
 from cluster.cluster_time import Clock
 from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX
 from cluster.repair.snapshot_senders import SENDERS_MAX, STALLED_MS_MAX, SnapshotSenders
-from cluster.replication.envelope import Envelope, Health, SnapshotOffer, SnapshotPart
+from cluster.replication.envelope import (
+    Envelope,
+    Health,
+    SnapshotAccept,
+    SnapshotOffer,
+    SnapshotPart,
+    SnapshotPartReply,
+)
 from cluster.replication.messenger import Messenger
 from tests.cluster.repair.scenes import (
     ENTRY_BYTES,
@@ -20,6 +27,7 @@ from tests.cluster.repair.scenes import (
     Copy,
     small_limits,  # noqa: F401
 )
+from tests.sim.world import SimNode
 
 
 def test_a_receiver_limits_the_sum_of_its_senders() -> None:
@@ -161,3 +169,22 @@ def test_transfers_to_a_stuck_member_hold_up_no_other_member() -> None:
     for peer in (2, 3):
         senders.offer(groups[SENDERS_MAX], peer)
     assert (len(envelopes[2].peer_messages), len(envelopes[3].peer_messages)) == (SENDERS_MAX, 1)
+
+
+@pytest.mark.parametrize("lost", [SnapshotOffer, SnapshotAccept, SnapshotPart, SnapshotPartReply])
+def test_a_copy_goes_on_when_a_broken_link_is_back(lost: type) -> None:
+    """Only the link that has lost the message breaks, so its other end sees nothing."""
+    copy = Copy({}, entries=20)
+    world, broken = copy.world, []
+
+    def break_link(sim: SimNode, envelope: Envelope) -> None:
+        if not broken and any(isinstance(each, lost) and each.group == 1 for each in envelope.peer_messages):
+            broken.append(peer := copy.leader() if sim.id == LATE else LATE)
+            sim.links_up.discard(peer)
+            world.after(0, lambda: sim.process.peer_down(peer, refused=False))
+            world.after(100, lambda: world.plan_connect(sim.id, peer))
+
+    world.on_send.append(break_link)
+    world.start(LATE)
+    assert copy.finish() < STALLED_MS_MAX / 5_000
+    assert broken
