@@ -190,13 +190,14 @@ class ReturnedRuns:
                 if not leaf:
                     del self._leaves[0], self._starts[0], self._numbers[0]
             return run
-        run, length = _run_at(leaf, at), _length_of(leaf)
-        if index and run[COUNT] <= limit and length > BLOCK_RUNS // 4 + 1:
+        length = _length_of(leaf) if index else 0  # the first leaf is unpacked, because more takes follow
+        if length > BLOCK_RUNS // 4 + 1 and (run := _run_at(leaf, at))[COUNT] <= limit:
             self._put_leaf(index, shorter := columns.select(leaf, [(0, at), (at + 1, length)]), -1)
             if not at:
                 self._starts[index] = packed.first_run(shorter)[:COUNT]
             return run
-        runs, rest = _runs_of(leaf), [last_part(run, limit)] if run[COUNT] > limit else []
+        run = (runs := _runs_of(leaf))[at]
+        rest = [last_part(run, limit)] if run[COUNT] > limit else []
         self._replace(index, index + 1, [*runs[:at], *rest, *runs[at + 1 :]])
         return first_part(run, limit) if rest else run
 
