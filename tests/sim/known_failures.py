@@ -16,20 +16,7 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {
-    Case("swarm", "safety", 402): KnownFailure(
-        "long step",
-        "a backfill cuts the history of a queue into 280 parts in one step, and the check has no count of such parts",
-    ),
-    Case("swarm", "safety", 404): KnownFailure(
-        "long step",
-        "a slice of packed returned runs takes about 230 lines to assign, and the check allows 150",
-    ),
-    Case("swarm", "safety", 446): KnownFailure(
-        "rate not reached",
-        "a member gets no entries for 8 s, until a checkpoint and a snapshot; deliveries pause for the last 5 s",
-    ),
-}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {}
 
 
 def surprise(case: Case, failure: str) -> str:

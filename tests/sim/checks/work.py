@@ -1,8 +1,8 @@
 """No step exceeds its work: a step is what runs between two chances to pause, and its work is its lines of Python.
 
 The check knows no command, timer or job. A step may handle `STEP_ITEMS` items of whatever there are many of, the
-messages of one command, those that it moves in one queue, and the slices that it assigns. It may also look at each
-queue, and at each message of one; tests/multiplying/ bounds that with larger states.
+messages or runs of one command, those that it moves in one queue, and the slices that it assigns. It may also look at
+each queue, and at each message of one; tests/multiplying/ bounds that with larger states.
 
 The product's steps are larger than anything in a run, but smaller ones would change the run's schedule. So the calls of
 the state machines are recorded, and after the run a new replica repeats each log with small steps. Jobs are counted as
@@ -31,7 +31,8 @@ from node.broker.metadata.state import topology
 from node.broker.queues import engine
 from node.broker.queues import machine as queue_machine
 from node.broker.queues.checkpoint import machine_rows
-from node.broker.queues.commands.framing import frames
+from node.broker.queues.commands.admin import decode_backfill
+from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.commands.publishing import ENQUEUE_HEAD, ENQUEUE_KINDS
 from node.broker.queues.fanout import enqueue
 from node.broker.queues.handlers import acks, admin, arrival, publishing
@@ -202,15 +203,23 @@ def _command_items(machine: Any, data: bytes, offset: int) -> int:
     """Those of the largest command in an entry. The metadata's commands count together."""
     if isinstance(machine, MetadataMachine):
         return (len(data) - offset) // COMMAND_ITEM_BYTES
-    return max(
-        (
-            ENQUEUE_HEAD.unpack_from(data, start)[3]
-            if kind in ENQUEUE_KINDS
-            else (end - body) // COMMAND_ITEM_BYTES
-            for kind, start, body, end in frames(data, offset)
-        ),
-        default=0,
-    )
+    items = [0]
+    for kind, start, body, end in frames(data, offset):
+        is_publish = kind in ENQUEUE_KINDS
+        items.append(
+            ENQUEUE_HEAD.unpack_from(data, start)[3] if is_publish else (end - body) // COMMAND_ITEM_BYTES
+        )
+        if kind == CommandKind.BACKFILL:
+            items[-1] += _backfilled_runs(machine, data, body, end)
+    return max(items)
+
+
+def _backfilled_runs(machine: QueueMachine, data: bytes, body: int, end: int) -> int:
+    """Those that the leader has paid for, of the entries that the command names."""
+    uid, _, _, entry_traits = decode_backfill(data, body, end)
+    if uid not in machine.backfill_pending or not entry_traits:
+        return 0
+    return len(machine.to_backfill(uid, len({each.index for each in entry_traits})).runs)
 
 
 def _check_steps(what: str, machine: Any, steps: Steps[Any], command_items: int = 0) -> None:
