@@ -11,7 +11,7 @@ its log. The transfer reports that with `on_snapshot_unavailable`.
 
 There is one exception. If no member has the entry, only a snapshot from a peer that has applied it helps, so that peer
 must lead. But its log may be too short to win. Then this member is elected only to hand its log and the leadership
-over to that peer: see `begin_hand_over`. If no member has applied the entry either, the group needs a recovery
+over to that peer: see `begin_hand_over`. If no voter has applied the entry either, the group needs a recovery
 (cluster/recovery/plan.py).
 
 An entry that is not known to be committed may be on this disk alone. If it is damaged, the whole replica counts as

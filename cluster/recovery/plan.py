@@ -89,7 +89,7 @@ def make_plan(
         [reports[node].replicas[gid] for node in survivors if gid in reports[node].replicas]
         for gid in range(len(roster.placements))
     ]
-    planned = [_plan_group(gid, replicas, survivors) for gid, replicas in enumerate(by_group)]
+    planned = [_plan_group(gid, replicas, survivors, names) for gid, replicas in enumerate(by_group)]
     restarts = tuple([each for each in planned if each is not None and (names or each.loss is Loss.DAMAGED)])
     if not (names or restarts):
         raise ChangeRefused(
@@ -163,10 +163,14 @@ def _with_logged_shards(roster: Roster, metadata: Sequence[ReplicaReport]) -> Ro
     return replace(roster, added_shards=added, placements=roster.placements + unplaced)
 
 
-def _plan_group(gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence[int]) -> GroupRestart | None:
+def _plan_group(
+    gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence[int], names: Collection[str]
+) -> GroupRestart | None:
     """None: the group goes on by itself."""
     term = max([replica.term for replica in replicas], default=0) + 1
-    if _has_lost_entry(replicas):
+    # Only a leader sends snapshots. A learner can become one only if the group restarts for its lost members.
+    leaders = [each for each in replicas if names or is_voter(each.configurations[0], each.node)]
+    if _has_lost_entry(replicas, leaders):
         source = max(replicas, key=lambda replica: (replica.applied, replica.is_whole, -replica.node))
         longest = max(replicas, key=lambda replica: replica.last_index)
         return GroupRestart(gid, source.node, longest.end, term, Loss.DAMAGED)
@@ -188,10 +192,10 @@ def _plan_group(gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence
     return GroupRestart(gid, source.node, source.end, term, loss)
 
 
-def _has_lost_entry(replicas: Sequence[ReplicaReport]) -> bool:
-    """Whether no replica can get past some committed entry (cluster/raft/damaged_entries.py)."""
+def _has_lost_entry(replicas: Sequence[ReplicaReport], leaders: Sequence[ReplicaReport]) -> bool:
+    """Whether no possible leader can get past some committed entry (cluster/raft/damaged_entries.py)."""
     damaged = {entry for replica in replicas for entry in replica.damaged}
-    return any(not any(replica.can_supply(*entry) for replica in replicas) for entry in damaged)
+    return any(not any(replica.can_supply(*entry) for replica in leaders) for entry in damaged)
 
 
 def choose_source(replicas: Sequence[ReplicaReport]) -> ReplicaReport:

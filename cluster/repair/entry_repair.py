@@ -52,7 +52,7 @@ class PendingRepair:
         members_asking: those that request it too. Until they have applied it, they answer no request for it.
         need: as of the last request.
         awaits_rebuild: only a rebuild gets this replica past it, and the group cannot do without the replica now.
-        is_beyond_repair: this replica must apply it, all peers run, and none has supplied it or has the state after it.
+        is_beyond_repair: this replica must apply it, all peers run, none has supplied it, and no voter is past it.
         is_awaited: False if only the scrubber has asked. Such a repair ends before the entry would be given up.
     """
 
@@ -287,7 +287,7 @@ class EntryRepair:
     def _is_beyond_repair(self, repair: PendingRepair) -> bool:
         replies = repair.members_without_copy
         return all(
-            self._peers[node].up and not (node in replies and replies[node].is_applied)
+            self._peers[node].up and not (node in replies and _can_lead_past(node, replies[node]))
             for node in repair.holders
         )
 
@@ -406,6 +406,11 @@ class EntryRepair:
             damaged_entries.on_repaired(self._groups[gid].raft, index)
             self._groups[gid].touch()
         self.received.clear()
+
+
+def _can_lead_past(node: int, reply: RepairReply) -> bool:
+    """Only a leader sends snapshots, so the state of a learner helps nobody."""
+    return reply.is_applied and (reply.checkpoint is None or is_voter(reply.checkpoint.configuration, node))
 
 
 def _own_need(group: Group, index: int) -> Need:

@@ -122,6 +122,37 @@ def test_definitions_go_back_to_that_entry(monkeypatch: pytest.MonkeyPatch) -> N
     assert consume(cluster, 2, "q") == [b"first"]
 
 
+def test_group_goes_on_from_a_learner_that_alone_has_applied_the_entry(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("cluster.replication.compactor.Compactor.check_idle", lambda *_: None)
+    cluster = with_queue(nodes=6)
+    declare(cluster, client_of(cluster, 1), "damaged", durable=True)
+    nodes, voters = cluster.world.nodes, cluster.replicas(METADATA_GROUP)[1].configuration.voters
+    assert len(voters) < len(nodes)
+    log = nodes[1].disk.durable[METADATA_GROUP].log
+    index = min(index for index, entry in log.items() if b"damaged" in entry.data)
+
+    def rebuild_replica(sim: SimNode) -> None:
+        rebuild(cluster, sim.id, [METADATA_GROUP])
+        cluster.world.after(10, lambda: cluster.world.start(sim.id))
+
+    cluster.world.on_damage = rebuild_replica
+    for sim in nodes.values():
+        sim.disk.damage(METADATA_GROUP, index)
+    for node in voters:
+        cluster.crash(node)
+    for node in voters:
+        cluster.world.start(node)
+    wait(cluster, 10_000)
+    assert "`warren recover` names the queues" in (alarm_at(cluster, voters[-1]) or "")
+    recover(cluster, voters[-1])
+    until(
+        cluster, lambda: all(core.metadata.topology.queue("/", "damaged") for core in cluster.cores.values())
+    )
+    assert publish(cluster, client_of(cluster, 1), "damaged") == [True]
+
+
 def test_nothing_is_given_up_while_a_node_that_is_away_may_have_the_entry() -> None:
     cluster = with_queue()
     publish_bodies(cluster, b"first", b"second", b"third")
