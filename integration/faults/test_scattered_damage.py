@@ -97,6 +97,31 @@ def test_majority_without_definitions_deletes_no_queue(filled: Cluster) -> None:
     assert has_all(one)
 
 
+def test_recovery_goes_on_without_an_entry_that_is_damaged_on_all_nodes(tmp_path: Path) -> None:
+    bodies = [tag(number).center(1_000, b".") for number in range(5)]
+    with Cluster(tmp_path, settings={"shards": 1}) as cluster:
+        one = cluster.nodes[0]
+        with connected(one) as channel:
+            channel.confirm_delivery()
+            channel.queue_declare("kept", durable=True)
+            for body in bodies:
+                channel.basic_publish("", "kept", body)
+        assert all(cluster.wait_caught_up(1, node) for node in cluster.nodes)
+        for node in cluster.nodes:
+            node.kill()
+        for node in cluster.nodes:
+            files = [each.name for each in store_of(node).glob("journal.*")] + ["data.mdb"]
+            assert sum(flip_bodies(node, [tag(1)], name) for name in files)
+            node.start()
+        assert wait_for(lambda: "`warren recover` names" in one.command("status").stdout, READY_S_MAX, 1)
+        result = one.command("recover", "--yes")
+        assert result.returncode == 0 and "kept" in result.stdout + result.stderr, result
+        cluster.wait_ready()
+        with connected(cluster.nodes[2]) as channel:
+            assert channel.take("kept", 4, READY_S_MAX) == [bodies[0], *bodies[2:]]
+        assert wait_for(lambda: one.command("status").returncode == 0, READY_S_MAX, 1)
+
+
 def test_peers_of_the_last_release_refill_a_replica(tmp_path: Path) -> None:
     cluster, old = Cluster(tmp_path, settings={"shards": 1}), check_out_or_skip(NEWEST, tmp_path / "release")
     for node in cluster.nodes:
