@@ -122,6 +122,9 @@ class Node:
         self.process.terminate()
         try:
             return self.process.wait(END_S_MAX)
+        except subprocess.TimeoutExpired:
+            self.kill()  # it would keep the ports of the next node
+            raise
         finally:
             self.process = None
 

@@ -93,7 +93,7 @@ from node.storage.writer import Writer
 from node.system import swap
 from node.system.file_descriptors import clients_max
 from node.system.memory import is_out_of_memory, tune_gc, usage
-from node.system.restart import restart
+from node.system.restart import forbid_restart, restart
 
 logger = logging.getLogger(__name__)
 
@@ -232,7 +232,7 @@ class Node:
 
     def _on_signal(self, number: signal.Signals) -> None:
         logger.info("node %s stops: %s", self._config.name, number.name)
-        self.must_restart = False
+        forbid_restart()
         self._stop.set()
 
     def _build_standby(self) -> Standby | None:

@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 
 from integration.faults.kept_queue import fill, publish
-from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import PROGRAM, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_bodies, store_of
 from integration.nothing_lost import connected
+from node.runtime.damage.opening import CHECK_FILE
 from node.runtime.processes.directories import directory_of
 from node.storage.lmdb.structure import Structure, reading_file
 from node.storage.roster_file import read_roster
@@ -55,6 +56,31 @@ def test_flipped_bit_that_only_the_replay_meets_costs_nothing(tmp_path: Path) ->
         assert flip_bodies(node, [JOBS[3]])
         cluster.restart(node)
         assert drain(node, "jobs") == JOBS and "restarts to check" in node.log()
+
+
+DAMAGE_AT_SHUTDOWN = """
+import runpy
+from node.app import Node
+from node.storage.errors import CorruptPage
+
+async def fail(node):
+    node._fail(CorruptPage("a page is damaged"))
+
+Node._drain = fail
+runpy.run_module("node", run_name="__main__")
+"""
+
+
+def test_damage_during_a_shutdown_is_left_to_the_next_start(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, nodes=1)
+    [node] = cluster.nodes
+    node.program = ("-c", DAMAGE_AT_SHUTDOWN)
+    with cluster:
+        send_jobs(node)
+        assert node.stop() == 0 and (store_of(node) / CHECK_FILE).exists()
+        node.program = PROGRAM
+        cluster.restart(node)
+        assert drain(node, "jobs") == JOBS and not (store_of(node) / CHECK_FILE).exists()
 
 
 def test_later_messages_outlive_a_lost_one_and_no_get_takes_another_in_its_place(tmp_path: Path) -> None:

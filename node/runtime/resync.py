@@ -14,7 +14,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from typing import NoReturn
 
 from cluster.interfaces import RepairPending
 from cluster.membership.bootstrap import may_delete_quarantined
@@ -212,7 +211,8 @@ def restart_after_bus_error(file: Path, offset: int, *, is_supervised: bool) -> 
         if is_supervised:  # only the main thread has this setting, and `exec` ends all other threads
             die_with_parent(os.getppid(), signal.SIGKILL)
         restart()
-    logger.error("%s cannot be read, and its disk is full or takes no writes: check the disk", file)
+    else:
+        logger.error("%s cannot be read, and its disk is full or takes no writes: check the disk", file)
     logging.shutdown()
 
 
@@ -273,7 +273,7 @@ def rebuild_store(
             )
 
 
-def resync(config: Config, damage: DamagedStore, roster: Roster) -> NoReturn:
+def resync(config: Config, damage: DamagedStore, roster: Roster) -> None:
     """Quarantine the store, and re-execute this program.
 
     Raises:

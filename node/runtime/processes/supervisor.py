@@ -27,7 +27,7 @@ from node.storage.data_directory import StartupError, claim, describe
 from node.storage.roster_file import read_roster
 from node.storage.site_record import finish_leaving, is_leaving
 from node.system import logs
-from node.system.restart import restart
+from node.system.restart import forbid_restart, restart
 
 logger = logging.getLogger(__name__)
 
@@ -116,7 +116,8 @@ class Supervisor:
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         if number != signal.SIGCHLD:
-            self._exit_code, self.must_restart = self._exit_code or 0, False
+            forbid_restart()
+            self._exit_code = self._exit_code or 0
 
     def _supervise_child(self, child: Child) -> None:
         if (code := child.reap()) is not None and self._exit_code is None:
