@@ -174,6 +174,19 @@ def _quorum_priorities(rng: random.Random) -> Parts:
     return made + commands.requeue(uid, [(1, 1)], failed=True)
 
 
+def _many_priorities(rng: random.Random) -> Parts:
+    """Most lanes of a new queue become empty."""
+    uid = rng.randrange(920_000, 930_000)
+    made = commands.create_queue(
+        1, uid, QueueConfig(arguments=encode_table({"x-max-priority": 255})).encode()
+    )
+    for priority in rng.sample(range(256), 16):
+        made += commands.enqueue_with(
+            1, commands.pack_targets([uid]), 1, [_records(rng, 1)], commands.MessageOptions(priority)
+        )
+    return made + commands.attach(1, uid, uid, uid, prefetch=15, no_ack=False, exclusive=False, priority=0)
+
+
 def _fan_out(rng: random.Random) -> Parts:
     """Messages for many queues, some of which have a consumer, and the acks of these in one command."""
     uids, parts = range(900, 910), []
@@ -411,6 +424,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (3, _unique_jobs),
     (3, _jobs_without_ids),
     (2, _quorum_priorities),
+    (1, _many_priorities),
     (2, _fan_out),
     (6, _link_destination),
     (

@@ -64,6 +64,16 @@ def _leave_share(rng: random.Random, _ts: int) -> Parts:
     return made + commands.close_session(1, 13) + mqtt.expire_queue(rng.choice((uid, uid, 0)))
 
 
+def _pass_paused_will(rng: random.Random, _ts: int) -> Parts:
+    """Each connection ends the one before it. Of the wills in the outbox, only the first few stay."""
+    will = {"will": packed(1, 3), "will_delay_s": 0, "clean_start": True, "expiry_s": 0}
+    made: Parts = ()
+    for client_id in ("paused", "paused", "passing", "passing", "passing"):
+        made += mqtt.open_session(1, 12, VHOSTS[0], client_id, "ann", **will)
+        made += mqtt.await_will(1, VHOSTS[0], client_id)
+    return made + mqtt.wills_done(1 << 20, first_number=rng.randint(2, 9))
+
+
 def _store_retained(rng: random.Random, ts: int) -> Parts:
     items = [
         mqtt.Retained(
@@ -79,6 +89,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random, int], Parts]], ...] = (
     (8, _connect),
     (5, lambda rng, _: _open(rng, 10, rng.choice(VHOSTS), rng.choice(CLIENTS), clean_start=False)),
     (2, _leave_share),
+    (2, _pass_paused_will),
     (8, _store_retained),
     (3, lambda rng, _: mqtt.await_will(1, rng.choice(VHOSTS), rng.choice(CLIENTS))),
     (2, lambda rng, _: mqtt.wills_done(rng.randint(1, 20))),

@@ -13,6 +13,7 @@ from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import range_pairs
+from node.broker.queues.commands.costs import FREE_LANES_MAX
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
@@ -33,6 +34,9 @@ DUE_RUNS_PER_APPLY_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
 RETRIED_RUNS_MAX = 100_000
 """While so many returned runs are ready in a queue, no delayed ones become ready."""
+UNSAVED_LANES_MAX = 1_024
+"""A lane takes most of its memory from one checkpoint to the next. So many more or fewer make one due, or else the
+measurements of the memory guard would lag far behind."""
 STEP_TIMERS_MAX = 128
 """The queues that one step arms, or counts after a load."""
 DETACHED_CONSUMERS_MAX = 1_000
@@ -116,6 +120,7 @@ class Engine:
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
+        unsaved_lanes: how many more lanes there are than at the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued_count`, once for each queue.
         published: the new messages since `QueueMachine.take_traffic`.
@@ -179,7 +184,7 @@ class Engine:
         for queue in queues.values():
             self.add_dead_letter_target(queue, queue.sources)
         self.starved_queues: dict[int, None] = {}
-        self.unsaved_runs = 0
+        self.unsaved_runs = self.unsaved_lanes = 0
         self.enqueued = 0
         self.published, self.effects.delivered = new_counts(), new_counts()
 
@@ -242,6 +247,19 @@ class Engine:
                 yield from queue.sweep_unique_ids()
                 self.unsaved_runs += before - ids.count
 
+    def end_entry(self) -> Steps[None]:
+        """Sweep, and close the empty lanes of the queues that have too many."""
+        yield from self.sweep()
+        opened, self.observer.opened_lanes = self.observer.opened_lanes, defaultdict(int)
+        for uid, count in opened.items():
+            self.unsaved_lanes += count
+            queue = self.queues.get(uid)
+            if queue is not None and queue.has_surplus_lanes and self.version >= Behaviour.RELEASE_1_2:
+                self.dirty.drop_legacy_rows(queue)
+                self.unsaved_lanes -= queue.close_empty_lanes()
+            yield
+        self.dirty.is_save_due |= abs(self.unsaved_lanes) >= UNSAVED_LANES_MAX
+
     def add(self, queue: Queue) -> None:
         """Take a queue that is new to this machine."""
         (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
@@ -292,6 +310,8 @@ class Engine:
                 queue.blocks_to_release = []
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
+        if queue.by_priority and allow_read_ahead and len(queue.by_priority) > FREE_LANES_MAX:
+            self.observer.opened_lanes.setdefault(uid, 0)
 
     def defer_follow_up(self, queue: Queue) -> None:
         """Leave the consumers of a changed queue to the next entry."""
@@ -386,11 +406,14 @@ class Engine:
                 queue.expire(queue.used_ts + unused_ms, is_served=True)
             self.expire_queue(queue)
             return
+        ready_count = queue.ready_count
         queue.kind.on_timer(queue, now)
         if queue.delayed.count:
             self.unsaved_runs += queue.release_delayed(now, self._delayed_release_budget(queue))
         if not (queue.has_timeouts and self._time_out_overdue(queue) and self.auto_delete(queue)):
             self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
+            if queue.by_priority and queue.ready_count < ready_count:
+                self.observer.opened_lanes.setdefault(queue.uid, 0)
 
     def _time_out_overdue(self, queue: Queue) -> bool:
         """Returns whether there were any."""

@@ -179,8 +179,12 @@ class QueueMachine:
                 continue
             except ConditionFailed as failed:
                 failed.skip(batch)
-        if engine.exit_observers.unswept_queue_uids or engine.id_pool.released:
-            yield from engine.sweep()
+        if (
+            engine.exit_observers.unswept_queue_uids
+            or engine.id_pool.released
+            or engine.observer.opened_lanes
+        ):
+            yield from engine.end_entry()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()
         return self._finish_entry()
@@ -195,7 +199,7 @@ class QueueMachine:
             yield from self._engine.catch_up()
         for part in reversed(self._parts):
             yield from part.origin_gone(meta.origin, meta.ts)
-        yield from self._engine.sweep()
+        yield from self._engine.end_entry()
         yield from self._engine.rearm_in_steps()
         return self._finish_entry()
 
@@ -244,7 +248,7 @@ class QueueMachine:
     def checkpoint(self, *, full: bool) -> list[Row]:
         """Return the rows that changed since the last call, or all rows if `full`."""
         engine = self._engine
-        engine.unsaved_runs = engine.consumers.unsaved_removals = 0
+        engine.unsaved_runs = engine.unsaved_lanes = engine.consumers.unsaved_removals = 0
         engine.refcounts.pack()
         rows: list[Row] = []
         for part in self._parts:

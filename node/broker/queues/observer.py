@@ -5,7 +5,7 @@ or hand-over it has applied in this process. All that do so report the same step
 """
 
 from bisect import bisect_left, insort
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
@@ -245,6 +245,8 @@ class Observer:
         traced: by uid and log index. Callers look here first, so other queues pay no call.
         streams: the same for the messages of streams.
         flagged: the command offset and the trace flags of the next enqueue command.
+        opened_lanes: by uid, how many the present entry has opened, or 0 if it may have emptied some; see
+            `Engine.end_entry`.
     """
 
     __slots__ = (
@@ -255,6 +257,7 @@ class Observer:
         "flagged",
         "group",
         "observations",
+        "opened_lanes",
         "streams",
         "traced",
     )  # fmt: skip
@@ -267,6 +270,7 @@ class Observer:
         self.group = 0
         self.traced: dict[int, dict[int, dict[tuple[int, int], _TracedMessage]]] = {}
         self.flagged: tuple[int, TraceFlags] | None = None
+        self.opened_lanes: defaultdict[int, int] = defaultdict(int)
         self.streams = StreamTimelines()
         # Those of the last run, until their stream has given them offsets.
         self._arriving_messages: list[TracedStreamMessage] = []

@@ -59,6 +59,11 @@ class DirtyQueues:
         self.touched.pop(queue.uid, None)
         self.is_save_due |= len(self._pending_rows) >= DELETED_ROWS_BATCH_MAX or bool(self.orphans)
 
+    def drop_legacy_rows(self, queue: Queue) -> None:
+        """Call this before a queue closes lanes. Only these know the keys of their rows of earlier releases."""
+        self._pending_rows.update(dict.fromkeys(queue_rows.legacy_keys(queue)))
+        self.touch(queue.uid)
+
     def add_rows(self, uid: int, rows: Mapping[bytes, bytes]) -> None:
         """Write these with the next checkpoint. A queue was restored from them, and takes them for saved."""
         self._pending_rows.update({key: None for owner, rest in self.orphans if owner == uid for key in rest})

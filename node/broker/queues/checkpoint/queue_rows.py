@@ -106,6 +106,13 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
         yield from part.saved_keys(queue)
 
 
+def legacy_keys(queue: Queue) -> Iterator[bytes]:
+    """Yield those of `saved_keys` that the first checkpoint of the queue at `Behaviour.RELEASE_1_2` deletes."""
+    yield from returned.saved_keys(queue)
+    if not queue.uses_blocks:
+        yield from unpacked.saved_keys(queue)
+
+
 def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
     match section:
         case (

@@ -32,9 +32,9 @@ _ORDER_KEY_BYTES = 96
 _FAIR_KEY_BYTES = 512
 _UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
-_LANE_BYTES = 768
-"""A run may be the first of its priority."""
-_FREE_LANES_MAX = 10
+_LANE_BYTES = 1536
+"""A run may be the first of its priority. Most of this comes with the next checkpoint."""
+FREE_LANES_MAX = 10
 """So many lanes take less than their queue was charged, so the usual priorities make no fanout costly."""
 
 
@@ -50,7 +50,7 @@ def run_bytes(settings: Settings) -> int:
     """The memory that a new run can take in a queue."""
     key_bytes = _FAIR_KEY_BYTES if settings.is_fair else _ORDER_KEY_BYTES if settings.key_by else 0
     pushed_out_bytes = _DEAD_LETTER_BYTES * (settings.is_limited and settings.dead_letters)
-    lane_bytes = _LANE_BYTES * (settings.priority_max > _FREE_LANES_MAX or settings.has_quorum_priorities)
+    lane_bytes = _LANE_BYTES * (settings.priority_max > FREE_LANES_MAX or settings.has_quorum_priorities)
     return RUN_BYTES + key_bytes + lane_bytes + _UNIQUE_ID_BYTES * settings.is_unique + pushed_out_bytes
 
 

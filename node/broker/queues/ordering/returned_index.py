@@ -33,8 +33,8 @@ class ReturnedIndex(SortedRecords):
         prefix = key.to_bytes(KEY_BYTES)
         while (record := self.ceiling(prefix)).startswith(prefix):
             _, index, offset, first, count, priority = _RECORD.unpack(record)
-            lane = queue.lane(priority)
-            if position := lane.returned.find((index, offset, first), count):
+            lane = queue.by_priority.get(priority) if priority else queue.base
+            if lane is not None and (position := lane.returned.find((index, offset, first), count)):
                 return lane, position
             self.discard(record)
         return None

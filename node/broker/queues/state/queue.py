@@ -4,6 +4,7 @@ Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
 import sys
+from bisect import insort
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -12,6 +13,7 @@ from cluster.replication.steps import Steps
 from node.broker.priorities import FIRST_LOW_LANE, LANE_COUNT
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import QueueConfig
+from node.broker.queues.commands.costs import FREE_LANES_MAX
 from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.observer import Observer
 from node.broker.queues.state import columns, packed
@@ -148,7 +150,7 @@ class Queue(CountedByOwner):
         self.consumers.is_single_active = settings.single_active
         self.is_plain_fifo = settings.is_plain_fifo
         if self.by_priority:
-            self._sort_lanes()
+            self._use_lanes(sorted(self.in_order, key=self._place_of_lane))
 
     def refresh_ready_sources(self) -> None:
         """Call this when the lanes or the kind have changed."""
@@ -295,13 +297,30 @@ class Queue(CountedByOwner):
         if lane is None:
             lane = Lane(priority)
             self.by_priority |= {priority: lane}
-            self._sort_lanes()
+            insort(lanes := list(self.in_order), lane, key=self._place_of_lane)
+            self._use_lanes(lanes)
+            if self.observer is not _NO_OBSERVER:
+                self.observer.opened_lanes[self.uid] += 1
         return lane
 
-    def _sort_lanes(self) -> None:
-        self.in_order = sorted(
-            [self.base, *self.by_priority.values()], key=lambda each: -self.lane_rank(each.priority)
-        )
+    @property
+    def has_surplus_lanes(self) -> bool:
+        """Whether there are so many lanes that most of them must be empty."""
+        return len(self.by_priority) > FREE_LANES_MAX + 2 * self.ready_count
+
+    def close_empty_lanes(self) -> int:
+        """Returns their number. One stays, because a queue without `by_priority` follows other rules."""
+        empty = [lane for lane in self.in_order if lane.priority and lane.is_empty]
+        closed = set(empty[1:])
+        self._use_lanes([lane for lane in self.in_order if lane not in closed])
+        self.by_priority = {lane.priority: lane for lane in self.in_order if lane.priority}
+        return len(closed)
+
+    def _place_of_lane(self, lane: Lane) -> int:
+        return -self.lane_rank(lane.priority)
+
+    def _use_lanes(self, in_order: list[Lane]) -> None:
+        self.in_order = in_order
         self.is_plain_fifo = False
         self.refresh_ready_sources()
 
