@@ -147,10 +147,11 @@ def test_large_commit_costs_its_runs_and_not_its_messages(
 
 @TRANSACTIONAL
 def test_dead_letters_wait_for_room(broker: Broker) -> None:
+    """Only the first one finds its targets empty."""
     route = {"x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": "t"}
     add_queue(broker, "source", "u", {"x-max-length": 0, **route})
     publisher = broker.client()
     leave_room(broker, 0)
-    assert (publisher.publish("u", count=3), stored(broker)) == (DONE, 0)
+    assert (publisher.publish("u", count=3), stored(broker)) == (DONE, 1)
     set_alarm(broker, Health(0))
     assert stored(broker) == 3

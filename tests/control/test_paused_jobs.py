@@ -6,6 +6,7 @@ import pytest
 
 from cluster.cluster_time import TICK_MS
 from node.broker.queues import commands
+from node.broker.queues.commands.costs import RUN_BYTES
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering.kind import order_of
 from node.control import backfill, jobs
@@ -13,6 +14,7 @@ from node.control.memory_survey import Survey
 from node.protocols.amqp091.wire import methods
 from node.session.flow_control.charges import JOB_BYTE
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from node.session.publishing import route_cache
 from node.sizes import Holder
 from tests.management.advice import advice_of
 from tests.management.api.client import ApiDriver
@@ -243,3 +245,26 @@ def test_dead_letters_reach_an_empty_target_without_room() -> None:
         target = backlog.api.core.metadata.topology.queue("/", "dead")
         backlog.api.core.submit(target.group, commands.purge(0, target.uid))
     assert backlog.api("GET", "queues/%2F/dead").json["messages"] == COUNT
+
+
+@pytest.mark.parametrize(("arguments", "at_once"), [({}, PER_ENTRY), ({"x-fair-by": "routing-key"}, 1)])
+def test_dead_letters_reach_a_wide_fanout_whenever_it_is_empty(
+    monkeypatch: pytest.MonkeyPatch, arguments: dict[str, Any], at_once: int
+) -> None:
+    """Their outbox may be what holds the memory. Each target gets about one run at a time."""
+    monkeypatch.setattr(route_cache, "COSTLY_RUN_BYTES_MIN", 2 * RUN_BYTES)
+    backlog, names = Backlog(), ("a", "b")
+    api = backlog.api
+    backlog.guard.set_headroom(UNMEASURED_ROOM, [])
+    for name in names:
+        api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+        api("POST", f"bindings/%2F/e/amq.fanout/q/{name}", {})
+    backlog.guard.set_headroom(NO_ROOM, [])
+    backlog.set_policy({"max-length": 0, "dead-letter-exchange": "amq.fanout"})
+    targets = [api.core.metadata.topology.queue("/", name) for name in names]
+    for _ in range(3):
+        assert [api.core.shards[each.group].counts(each.uid)[0] for each in targets] == [at_once] * 2
+        assert backlog.alarm()
+        for each in targets:
+            api.core.submit(each.group, commands.purge(0, each.uid))
+        backlog.wait()

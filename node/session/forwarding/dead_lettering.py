@@ -304,7 +304,7 @@ class DeadLetterForwarder:
                 more = False
                 break
             is_in_batch = batch is not None and batch.plan is plan and batch.options == options
-            if not (is_in_batch or self._may_begin_batch(plan)) or (
+            if not (self._may_add(plan) if is_in_batch else self._may_begin_batch(plan, after=batch)) or (
                 self._context.throttles.copies.active and not self._sender.admit(plan, len(packed))
             ):
                 more = False
@@ -323,9 +323,15 @@ class DeadLetterForwarder:
         self._submit(batch, low)
         return more and is_whole
 
-    def _may_begin_batch(self, plan: RoutePlan) -> bool:
+    def _may_add(self, plan: RoutePlan) -> bool:
+        """Without room, each target of a costly plan gets only one run at a time."""
+        return not (plan.is_costly and plan.split_bytes) or self._context.memory.has_room(FANOUT)
+
+    def _may_begin_batch(self, plan: RoutePlan, *, after: DeadLetterBatch | None) -> bool:
         """If not, `run` waits for the window of its targets, or the next tick asks the memory guard again."""
-        if _adds_memory(plan) and not (self._has_drained(plan) or self._admit()):
+        if _adds_memory(plan) and not (
+            self._context.memory.has_room(FANOUT) or self._has_drained(plan, after) or self._admit()
+        ):
             return False
         window = window_of(plan.groups)
         if not plan.groups or self._windows.is_open(window, has_waited=window == self._granted_window):
@@ -333,10 +339,12 @@ class DeadLetterForwarder:
         self._awaited_window = window
         return False
 
-    def _has_drained(self, plan: RoutePlan) -> bool:
+    def _has_drained(self, plan: RoutePlan, unsent: DeadLetterBatch | None) -> bool:
         """Empty targets need no room: the outbox may be what holds the memory, and it leaves only through them."""
+        if plan.is_costly and (unsent is not None or self._sender.in_flight_bytes):
+            return False
         node = self._context.node
-        return not plan.is_costly and all(node.is_empty(each.group, each.uid) for each in plan.records)
+        return all(node.is_empty(each.group, each.uid) for each in plan.records)
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         return (
