@@ -379,6 +379,7 @@ def _mqtt() -> Iterator[Row]:
             partial(_will, size_bytes),
             CONNECTED | {charge},
         )
+    yield Row("MQTT will that waits for room", _waiting_will, {"will that would have to wait"}, count=8)
     yield Row(
         "MQTT kept session that has left",
         _left_session,
@@ -403,6 +404,18 @@ def _mqtt_client(scene: Scene, name: str, **options: Any) -> Peer:
 
 def _will(size_bytes: int, scene: Scene) -> Create:
     return lambda number: _mqtt_client(scene, f"c{number}", will=mqtt.Will("gone", bytes(size_bytes)))
+
+
+def _waiting_will(scene: Scene) -> Create:
+    client = _bind_queues(64, {}, scene)
+    scene.call(client, m.ExchangeBind(0, "amq.fanout", "amq.topic", "gone"))
+    _use_up_memory(scene)
+
+    def create(number: int) -> None:
+        peer = _mqtt_client(scene, f"c{number}", will=mqtt.Will("gone", bytes(4_000)))
+        scene.core.frontend.disconnect(peer.conn)
+
+    return create
 
 
 def _left_session(scene: Scene) -> Create:
@@ -473,11 +486,15 @@ def _stream_publisher(reference: str, number: int) -> bytes:
 
 def _waiting_offset(scene: Scene) -> Create:
     store = _in_stream(lambda number: stream.store_offset(f"{number:0255}", "s", 1), scene)
+    _use_up_memory(scene)
+    return store
+
+
+def _use_up_memory(scene: Scene) -> None:
     scene.wait(0.25)
     health_of(scene.core).set_shortage(Health.LOW_ON_MEMORY)
     scene.core.memory_reports.report(*Room(0, 16 << 20))
     scene.wait(0.25)
-    return store
 
 
 def _in_stream(request: Callable[[int], bytes], scene: Scene) -> Create:

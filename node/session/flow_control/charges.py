@@ -17,6 +17,7 @@ class AlarmPolicy(IntEnum):
 
     ESSENTIAL = auto()  # consumers need it to empty their queues, so it has a reserve
     OPTIONAL = auto()  # it ends with its connection, and has a reserve of its own
+    LASTING = auto()  # it outlasts its connection, and has a reserve that returns only when the alarm ends
     GROWTH = auto()  # it is refused
     ELASTIC = auto()  # it waits, and does so before the alarm would begin: see `MemoryGuard.spare`
     BACKGROUND = auto()  # the same, with an account of its own, so that it takes nothing from consumers
@@ -77,6 +78,8 @@ LARGE_SESSION: Final = Charge(
     "session with a large will or client id", AlarmPolicy.OPTIONAL, SESSION.size_bytes
 )
 """It does not take from the reserve that consumers need."""
+WAITING_WILL: Final = Charge("will that would have to wait", AlarmPolicy.LASTING, 1 << 10)
+"""One that would stay in its outbox until there is room."""
 RETAINED: Final = Charge("retained message", AlarmPolicy.GROWTH, 3 << 10)
 READER_NAME: Final = Charge("name of a stored offset", AlarmPolicy.GROWTH, 512)
 PUBLISHER_NAME: Final = Charge("name of a publisher", AlarmPolicy.GROWTH, READER_NAME.size_bytes)

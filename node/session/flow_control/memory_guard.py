@@ -200,6 +200,7 @@ class MemoryGuard:
         }
         self._accounts_by_kind[True, AlarmPolicy.PACED] = _Account(is_shared=True, is_paced=True)
         self._accounts_by_kind[True, AlarmPolicy.BACKGROUND] = _Account(is_shared=True)
+        self._accounts_by_kind[True, AlarmPolicy.LASTING] = _Account(is_shared=True)
         self._accounts = list(self._accounts_by_kind.values())
         self._accounts_by_kind |= {
             (each, AlarmPolicy.OPTIONAL): self._accounts_by_kind[each, AlarmPolicy.GROWTH]

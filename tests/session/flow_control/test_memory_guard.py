@@ -292,6 +292,27 @@ def test_paused_will_holds_up_only_the_later_wills_of_its_client(monkeypatch: py
     assert [each.messages() for each in others] == [[("wide", b"gone")]] * 2
 
 
+@pytest.mark.parametrize(("client_id", "topic"), [("wide", "wide"), ("wide", "narrow"), (None, "wide")])
+def test_reconnects_leave_only_a_reserve_of_paused_wills(
+    monkeypatch: pytest.MonkeyPatch, client_id: str | None, topic: str
+) -> None:
+    fleet, (watcher, *_) = paused_will(monkeypatch)
+    will, admitted = wire.Will(topic, bytes(2_000), qos=1), 0
+    for _ in range(12):
+        device = fleet.connect(client_id, will=will)
+        admitted += device.connack is not None
+        device.drop()
+    (shard,) = fleet.cores[1].shards.values()
+    assert len(shard.state_of(MqttState).due_wills()) == 1 + admitted
+    assert 0 < admitted <= RESERVE_BYTES // len(fleet.cores) // (charges.COPIES * 2_000)
+    for other in (fleet.connect("wide"), fleet.connect(will=wire.Will("narrow", b""))):
+        assert other.subscribe(("orders", 0)) == [0]
+    end_alarm(fleet, 2)
+    fleet.wait(MEASURED_MS)
+    assert len(watcher.messages()) == 1 + admitted
+    assert fleet.connect(client_id, will=will).connack is not None
+
+
 def test_client_connects_before_its_paused_will_and_publishes_after_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

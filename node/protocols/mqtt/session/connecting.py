@@ -23,6 +23,7 @@ from node.protocols.mqtt.session import takeover
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.login import check_vhost, log_in
 from node.protocols.mqtt.session.permissions import publish_error, queue_error, refusal_of
+from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
@@ -80,6 +81,8 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
         and size_bytes > charges.SMALL_BYTES_MAX
     ):
         session.context.memory.keep_reserved(session, charge, key)
+    if packet.will is not None and opened is not NO_SESSION and _would_wait(session, packet.will, opened):
+        yield from _admit_waiting_will(session, charges.WAITING_WILL.times(1, size_bytes))
     return opened
 
 
@@ -134,6 +137,22 @@ def _admit_persistent(session: MqttClient) -> Script:
     expiry_s, session.expiry_s, session.has_will = session.expiry_s, 0, False
     yield from session.admit(charges.PERSISTENT_SESSION)
     session.expiry_s, session.has_will = expiry_s, True
+
+
+def _would_wait(session: MqttClient, will: Will, opened: SessionOpened) -> bool:
+    """Whether the will may have to stay in the outbox. A little room lets only few of them out."""
+    return session.context.memory.has_any_alarm and (
+        opened.has_will_pending
+        or wills.is_costly(session.service, session.vhost, session.client_id, will.header)
+    )
+
+
+def _admit_waiting_will(session: MqttClient, charge: charges.Charge) -> Script:
+    """Each connection may leave one behind, so the charge stays. A connection that is refused leaves none."""
+    session.has_will = False
+    yield from session.admit(charge)
+    session.has_will = True
+    session.context.memory.keep_reserved(session, charge, (session.vhost, session.user))
 
 
 def _await_shards(session: MqttClient, vhost: str) -> Script:

@@ -1,6 +1,7 @@
 """Sends the wills that are due in a shard, by the rules of outbox_sender.py.
 
 The retained store too takes each number once. A will that waits for room stays in the outbox, and others pass it.
+During an alarm, CONNECT charges such a will (`charges.WAITING_WILL`), which bounds the outbox.
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator
@@ -85,6 +86,13 @@ def send_wills(task: Task, service: MqttService, shard: int, outbox: WillOutbox,
                 yield from task.ask(shard, partial(_done_commands, batch.done, low))
         if not paused or service.context.memory.has_room(FANOUT):
             return
+
+
+def is_costly(service: MqttService, vhost: str, client_id: str, header: Header) -> bool:
+    """Whether such a will needs room. While one of its queues is moving, it may."""
+    plans = TopicPlans(service.context.router, vhost, is_local=True)
+    plan = _plan(service, plans, _Will(0, vhost, client_id, header, b""))
+    return plan is None or plan.is_costly
 
 
 def _routes_version(service: MqttService) -> int:
