@@ -55,16 +55,19 @@ ADMISSION_SHARE = 0.85
 RESERVE_SHARE = 0.025
 RESERVE_BYTES_MIN = 4 << 20
 """Of each reserve of the memory guard."""
-REUSABLE_SHARE = 0.1
-"""Scattered free memory counts as free up to this share of a limit, because only small blocks can reuse it."""
 SCATTERED_ALARM_SHARE = 0.875
-"""Counting that memory, the alarm begins at this share at the latest. Messages on their way need the rest."""
+"""Counting scattered free memory, the alarm begins at this share at the latest. Messages on their way need the rest."""
+REUSABLE_SHARE = SCATTERED_ALARM_SHARE - CLEAR_SHARE
+"""That memory counts as free up to this share of a limit, because only small blocks can reuse it. With less, the alarm
+would outlast what was admitted up to `ADMISSION_SHARE`: a few objects that live on keep its memory scattered."""
 LARGE_HOLE_BYTES_MIN = 512 << 10
 RECLAIM_INTERVAL_S = 2.0
 """Least time between two calls of `reclaim`. One takes some milliseconds."""
 LIMIT_INTERVAL_S = 1.0
 """Least time between two readings of the limits."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
+_LIBC = ctypes.CDLL(None)
+"""Each such object makes classes, which only a full collection frees. Until then they would keep arenas."""
 
 
 class Usage(NamedTuple):
@@ -103,6 +106,7 @@ def usage() -> Usage:
 
 def reclaim() -> Reusable:
     """Give free pages back to the kernel, and return what the allocators keep all the same."""
+    sys._clear_type_cache()  # a name in it may be all that is left in an arena
     trim()
     return Reusable(*_hole_bytes(), free_object_bytes())
 
@@ -237,7 +241,7 @@ class _Gauge(NamedTuple):
 def _hole_bytes() -> tuple[int, int]:
     """The free bytes in the C library's heap: those in large holes, and the others."""
     with contextlib.suppress(AttributeError):  # only glibc has it
-        text = _capture(partial(ctypes.CDLL(None).malloc_info, 0))
+        text = _capture(partial(_LIBC.malloc_info, 0))
         bins = [
             (int(least), int(total))
             for least, total in re.findall(rb'from="(\d+)" to="\d+" total="(\d+)"', text)
@@ -258,13 +262,12 @@ def free_object_bytes() -> int:
 
 def _capture(write: Callable[[ctypes.c_void_p], object]) -> bytes:
     """What a C function writes to the stream that it is given."""
-    library = ctypes.CDLL(None)
-    library.fmemopen.restype = ctypes.c_void_p
+    _LIBC.fmemopen.restype = ctypes.c_void_p
     text = ctypes.create_string_buffer(16 << 10)
-    stream = ctypes.c_void_p(library.fmemopen(text, ctypes.c_size_t(len(text) - 1), b"w"))
+    stream = ctypes.c_void_p(_LIBC.fmemopen(text, ctypes.c_size_t(len(text) - 1), b"w"))
     if stream.value:
         write(stream)
-        library.fclose(stream)
+        _LIBC.fclose(stream)
     return text.value
 
 
@@ -307,10 +310,9 @@ def tune_malloc() -> None:
         MMAP_THRESHOLD_BYTES,
     )
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
-        library = ctypes.CDLL(None)
-        library.mallopt(_MMAP_THRESHOLD, large_bytes)
-        library.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
-        library.mallopt(_ARENA_MAX, 1)
+        _LIBC.mallopt(_MMAP_THRESHOLD, large_bytes)
+        _LIBC.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
+        _LIBC.mallopt(_ARENA_MAX, 1)
 
 
 def set_stack_size() -> None:
@@ -319,12 +321,11 @@ def set_stack_size() -> None:
     RLIMIT_DATA counts whole stacks. At the default of 8 MiB, those of a node would be nearly half of a small limit.
     """
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
-        library = ctypes.CDLL(None)
         attributes = (ctypes.c_uint64 * 16)()  # more than a pthread_attr_t takes on any machine
-        library.pthread_attr_init(attributes)
-        library.pthread_attr_setstacksize(attributes, ctypes.c_size_t(STACK_BYTES))
-        library.pthread_setattr_default_np(attributes)
-        library.pthread_attr_destroy(attributes)
+        _LIBC.pthread_attr_init(attributes)
+        _LIBC.pthread_attr_setstacksize(attributes, ctypes.c_size_t(STACK_BYTES))
+        _LIBC.pthread_setattr_default_np(attributes)
+        _LIBC.pthread_attr_destroy(attributes)
 
 
 class HeapTrimmer:
@@ -349,7 +350,7 @@ class HeapTrimmer:
 def trim() -> None:
     """Give the kernel every page of the C library's heap that is free; nothing where the library cannot."""
     with contextlib.suppress(AttributeError):
-        ctypes.CDLL(None).malloc_trim(0)
+        _LIBC.malloc_trim(0)
 
 
 class MemoryLimit:

@@ -61,8 +61,15 @@ def test_scattered_memory_leaves_room_for_large_blocks() -> None:
     """Small holes and free objects share one allowance. No message on its way can use either."""
     process = Process({resource.RLIMIT_DATA: 200 * MIB})
     process.reusable = Reusable(small_holes=30 * MIB, objects=40 * MIB)
-    assert [bool(process.poll(10, mib)) for mib in (174, 176, 171, 169)] == [False, True, True, False]
-    assert (process.alarm.free_bytes, process.alarm.input_bytes) == (21 * MIB, 1 * MIB)
+    assert [bool(process.poll(10, mib)) for mib in (174, 176, 176, 169)] == [False, True, True, False]
+    assert (process.alarm.free_bytes, process.alarm.input_bytes) == (26 * MIB, 1 * MIB)
+
+
+def test_alarm_ends_when_all_that_was_admitted_is_free_but_scattered() -> None:
+    process = Process({resource.RLIMIT_DATA: 200 * MIB})
+    assert process.poll(10, 174)
+    process.reusable = Reusable(objects=40 * MIB)
+    assert process.poll(10, 174) == ""
 
 
 def test_alarm_lasts_until_the_swapped_objects_would_fit() -> None:
