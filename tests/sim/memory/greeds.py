@@ -32,6 +32,7 @@ DAY_MS = 86_400_000
 DELIVERIES_MAX = 3_000
 THINGS_MAX = 600
 """Of each kind but messages. It is more than a node has room for."""
+WILL_BYTES = 3_000
 FAIR: Table = {"x-fair-by": "header:n"}
 UNIQUE: Table = {"x-message-deduplication": True}
 
@@ -150,6 +151,13 @@ class Transactor(Flooder):
         self.amqp.send(CHANNEL, methods.TxSelect())
 
 
+class TopicFlooder(Flooder):
+    """Its queues also get the MQTT topic of its name."""
+
+    def begin(self) -> None:
+        self.amqp.send(CHANNEL, methods.ExchangeBind(0, self.name, "amq.topic", self.name))
+
+
 class Devices:
     """MQTT clients, each with a new id. They leave a session or retained messages behind."""
 
@@ -175,18 +183,29 @@ class Devices:
         if not (running := run.cluster.running()):
             return
         name = f"{self._name}{run.new_number()}"
+        self._sockets.append(SimMqttClient(run.cluster, run.rng.choice(running)))
+        self._open(self._sockets[-1], name)
+
+    def _open(self, socket: SimMqttClient, name: str) -> None:
         if self._is_retaining:
             packets = [mqtt.publish(f"{name}/{n}{'/level' * 10}", b"m", retain=True) for n in range(20)]
         else:
             packets = [mqtt.subscribe(1, *[(f"{name}/{n}/#", 1) for n in range(8)])]
         self.left -= len(packets)
-        socket = SimMqttClient(run.cluster, run.rng.choice(running))
         socket.on_packet = lambda packet: (
             packet.kind == "CONNACK" and socket.hang_up(*packets, mqtt.disconnect())
         )
         expiry_s = 0 if self._is_retaining else DAY_MS // 1000
         socket.send(mqtt.connect(name, clean=not expiry_s, properties={"session_expiry": expiry_s}))
-        self._sockets.append(socket)
+
+
+class WillLeavers(Devices):
+    """Each drops its connection at once, and its will goes to the topic of their name."""
+
+    def _open(self, socket: SimMqttClient, name: str) -> None:
+        self.left -= 1
+        socket.on_packet = lambda packet: packet.kind == "CONNACK" and socket.drop()
+        socket.send(mqtt.connect(name, will=mqtt.Will(self._name, bytes(WILL_BYTES), qos=1)))
 
 
 class Namer(ProtocolActor):
@@ -272,4 +291,5 @@ GREEDS: dict[str, Greed] = {
     "publishers": Greed([_STREAM], [partial(Namer, is_publishing=True)]),
     "mqtt-sessions": Greed([], [Devices]),
     "mqtt-retained": Greed([], [partial(Devices, is_retaining=True)]),
+    "mqtt-wills": Greed([FAIR, UNIQUE] * 6, [partial(TopicFlooder, burst=400), *[WillLeavers] * 4]),
 }

@@ -19,6 +19,7 @@ from node.broker.queues.streams.stream import Stream
 from node.control.jobs import Job
 from node.management.memory_holders import LABELS_AND_ADVICE
 from node.session.flow_control import backpressure
+from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.publishing.fanout_window import FanoutWindow
 from node.session.publishing.route_cache import RoutePlan
 from node.sizes import Holder
@@ -80,6 +81,10 @@ def new_connections_are_charged_only_their_bytes(patch: Patch) -> None:
     patch.setattr(backpressure, "MESSAGE_COST_BYTES", 0)
 
 
+def the_charge_of_a_will_ends_with_its_connection(patch: Patch) -> None:
+    patch.setattr(MemoryGuard, "keep_reserved", lambda *_: None)
+
+
 def the_remedy_for_key_rates_is_a_purge(patch: Patch) -> None:
     patch.setitem(LABELS_AND_ADVICE, Holder.KEY_RATES, LABELS_AND_ADVICE[Holder.MESSAGE_INDEX])
 
@@ -93,6 +98,7 @@ each_queue_keeps_the_ids_of_a_fanout.found_as = "out of memory"
 returns_of_fair_queues_stay_unpacked.found_as = "out of memory"
 backfills_are_not_admitted.found_as = "out of memory"
 new_connections_are_charged_only_their_bytes.found_as = "out of memory"
+the_charge_of_a_will_ends_with_its_connection.found_as = "out of memory"
 the_remedy_for_key_rates_is_a_purge.found_as = "alarm outlasts its remedy"
 
 SWARM_MUTANTS: list[tuple[Any, int]] = [(deduplication_ids_are_not_counted, 2)]
@@ -107,6 +113,7 @@ LIMIT_MUTANTS: dict[str, list[tuple[Any, int]]] = {
     "nacks": [(returns_of_fair_queues_stay_unpacked, 4)],
     "unique-policy": [(backfills_are_not_admitted, 4)],
     "mqtt-retained": [(new_connections_are_charged_only_their_bytes, 1)],
+    "mqtt-wills": [(the_charge_of_a_will_ends_with_its_connection, 4)],
     "key-rates": [(the_remedy_for_key_rates_is_a_purge, 4)],
 }
 """By the greed that shows them."""
