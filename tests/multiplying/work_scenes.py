@@ -150,7 +150,7 @@ class Scene(NamedTuple):
         return SIZES[self.unit][1]
 
     def build(self, count: int) -> Replica:
-        replica = _shard(dict(self.arguments)) if self in SHARD_SCENES else _metadata()
+        replica = new_shard(dict(self.arguments)) if self in SHARD_SCENES else _metadata()
         self.fill(replica, count)
         replica.follow(1 << 30)
         replica.rows = replica.machine.checkpoint(full=True)
@@ -187,7 +187,7 @@ def records(count: int) -> bytes:
     return b"".join([pack_record("", str(at), BasicProperties(), bytes(at % 3)) for at in range(count)])
 
 
-def _shard(arguments: dict[str, Any]) -> Shard:
+def new_shard(arguments: dict[str, Any]) -> Shard:
     shard = Shard(QueueMachine(1))
     shard.run(commands.create_queue(0, Q, config(**arguments)))
     shard.run(*[commands.create_queue(0, uid, config()) for uid in (OTHER, MOVING, DEVICE_QUEUE)])

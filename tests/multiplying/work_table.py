@@ -1,4 +1,4 @@
-"""A row for each command of the state machines: how to make one, and where its work may grow with the state."""
+"""A row for each command of the state machines: how to make one, and where its work or memory grows with the state."""
 
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext
@@ -91,12 +91,16 @@ NONE, BLOCKS, SCAN, EACH, LOAD = Growth
 
 
 class Row(NamedTuple):
-    """`act` returns a command, or takes the turn by itself. `bounds` are by the name or the unit of a scene."""
+    """`act` returns a command, or takes the turn by itself. `bounds` are by the name or the unit of a scene.
+
+    `memory` says what limits it, if the command makes a backlog take more than packed runs do.
+    """
 
     kind: CommandKind | ChangeKind | None
     act: Callable[[Any], Parts | None]
     bounds: Mapping[str, Growth] = {}
     variant: str = ""
+    memory: str = ""
 
     @property
     def name(self) -> str:
@@ -169,6 +173,9 @@ _COPY = small_copy(9)
 _IMPORT = moves.import_queue(1, 9, 1, export_queue(Queue(9, QueueConfig())))
 
 _PUBLISH = dict.fromkeys(("readers", "named readers", "standbys"), SCAN)  # it wakes those that wait
+_ASSIGNED = "the caps on the windows of consumers"
+_REPLAYED = "a replay caches a fixed number of runs"
+_PARKED = "only PARKED_KEYS_MAX, for each fair queue"
 _FORGET = {"named readers": SCAN}
 _RELEASE = {"unacked": EACH}
 _FIND_LINK = {"consumers": SCAN}
@@ -188,7 +195,7 @@ SHARD_ROWS = (
         _PUBLISH,
     ),
     Row(K.ATTACH, lambda _: attach(NEW, in_turn=True)),
-    Row(K.ATTACH, lambda _: attach(NEW, prefetch=0), {}, "without a prefetch"),
+    Row(K.ATTACH, lambda _: attach(NEW, prefetch=0), {}, "without a prefetch", _ASSIGNED),
     Row(K.ATTACH_READER, lambda _: streams.attach_reader(attach(NEW), Seek(Whence.FIRST), b"new")),
     Row(K.ATTACH_LINK, lambda _: _ATTACH_LINK, _FIND_LINK),
     Row(K.RELEASE_LINK, lambda _: _ATTACH_LINK + links.release_link(Q, LINK), _FIND_LINK),
@@ -232,6 +239,7 @@ SHARD_ROWS = (
         _change(x_dead_letter_exchange=None, x_order_by=None, x_retain_acked=None),
         {"backlog": BLOCKS},
         "removes",
+        _ASSIGNED,
     ),
     Row(K.BACKFILL, _change(x_message_ttl=2 * HOUR_MS), _BACKFILL, "time to live"),
     Row(K.BACKFILL, _change(x_message_ttl=1), _BACKFILL, "all expire"),
@@ -240,7 +248,9 @@ SHARD_ROWS = (
     Row(K.MESSAGE_OP, _message_op(MessageAction.DELETE, 0), _SEARCH, "delete"),
     Row(K.MESSAGE_OP, _message_op(MessageAction.MOVE, OTHER), _SEARCH, "move"),
     Row(K.TICK, lambda _: commands.tick()),
-    Row(K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due"),
+    Row(
+        K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due", _PARKED
+    ),
     Row(K.SYNC_POINT, lambda _: commands.sync_point(1)),
     Row(K.SYNC_POINT, lambda _: query_pending_supply(1, FIRST), {}, "for a drain"),
     Row(K.DEAD_LETTERS_DONE, lambda _: commands.dead_letters_done(Q, 300)),
@@ -268,8 +278,8 @@ SHARD_ROWS = (
     Row(K.QUERY_STREAM, lambda _: streams.query_stream(1, Q, b"new", Seek(Whence.AGE, 5))),
     Row(K.ANSWER_TURN, lambda _: _JOIN + streams.answer_activation(NEW, Seek(Whence.FIRST))),
     Row(K.MERGE, _merge),
-    Row(K.START_REPLAY, lambda _: _REPLAY),
-    Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),
+    Row(K.START_REPLAY, lambda _: _REPLAY, memory=_REPLAYED),
+    Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q), memory=_REPLAYED),
     Row(K.DROP_HISTORY, lambda _: replay.drop_history(1, Q, replay.Period()), {"retaining": BLOCKS}),
     Row(K.STOP_PUBLISHING, lambda _: moves.stop_publishing(1, Q, 1)),
     Row(K.SEAL_QUEUE, lambda _: moves.stop_publishing(1, Q, 1) + seal_queue(1, Q, 1, 2)),
