@@ -205,6 +205,7 @@ class CopySender:
         size_bytes = 0
         for index, of_entry in groupby(spans, itemgetter(0)):
             wanted = [span[1:] for span in of_entry]
+            unpaid = len(wanted)
             for (offset, first, _), parts in (yield from self._copy_entry_spans(index, wanted)):
                 command = b"".join(parts)  # its views would keep the whole entry in memory
                 copies.append(((index, offset, first), (command,)))
@@ -212,10 +213,12 @@ class CopySender:
                 if size_bytes >= COMMAND_BYTES_MAX or len(copies) >= COMMAND_SPANS_MAX:
                     yield from self._send_copies(copies, size_bytes)
                     copies, size_bytes = [], 0
+                unpaid -= 1
+                yield from self._job.spend(1 / STEP_RUNS_MAX)
             self._end, count = (index + 1, 0, 0), sum(map(itemgetter(-1), wanted))
             self._copied_count += count
             self._missing_count -= count
-            yield from self._job.spend(len(wanted) / STEP_RUNS_MAX)
+            yield from self._job.spend(max(unpaid, 0) / STEP_RUNS_MAX)
         if copies:
             yield from self._send_copies(copies, size_bytes)
 

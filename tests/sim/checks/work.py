@@ -293,7 +293,7 @@ def _counts_of(queue: Queue) -> tuple[int, ...]:
 
 
 def _job_lines_max(job: Job) -> int:
-    """A job works on one queue, or on the wills. It pays after its work, so it may overdraw its budget once."""
+    """A job works on one queue, or on the wills."""
     present = max(_Counts.of(job.machine).largest, len(job.machine.state_of(MqttState).due_wills()))
-    items = 1 + min(2 * job.kind.step_items_max(), present)
+    items = 1 + min(job.kind.step_items_max(), present)
     return FIXED_LINES + JOB_ITEM_LINES * items + SCANNED_LINES * present
