@@ -126,7 +126,7 @@ class MemoryStatus(NamedTuple):
         used_bytes: resident without the pages of files, or swapped. The others add up to it, unless they exceed it.
         program_bytes: what the process used before it opened its data.
         freed_bytes: what Python keeps for new objects.
-        holders: the largest first.
+        holders: the largest first. That of delayed messages includes what is kept free for them.
     """
 
     process: str
@@ -294,12 +294,15 @@ def begin_survey(view: NodeView, root: object) -> Survey:
 def summarize(
     view: NodeView, sizes: Sizes, *, used_bytes: int, program_bytes: int, freed_bytes: int
 ) -> MemoryStatus:
+    unexplained_bytes = max(used_bytes - program_bytes - freed_bytes - sizes.by_holder.total(), 0)
+    for uid, size_bytes in view.reservations().items():
+        sizes.add(Holder.DELAYED_MESSAGES, size_bytes, uid=uid)
     return MemoryStatus(
         process=view.node_name,
         used_bytes=used_bytes,
         program_bytes=program_bytes,
         freed_bytes=freed_bytes,
-        unexplained_bytes=max(used_bytes - program_bytes - freed_bytes - sizes.by_holder.total(), 0),
+        unexplained_bytes=unexplained_bytes,
         holders=[
             _holder_usage(view, holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
             for holder, size_bytes in sizes.by_holder.most_common()

@@ -55,7 +55,8 @@ class ResourceAlarms:
         self._memory_reports = core.memory_reports
         self._memory_reports.cache_limits.append(store.limit_cache)
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
-        self._disk_advice = DiskAdvice(NodeView(core))
+        self._view = NodeView(core)
+        self._disk_advice = DiskAdvice(self._view)
         self._host = core.host
         self._environment = store.environment
         self._writer = writer
@@ -91,6 +92,7 @@ class ResourceAlarms:
             )
             self._disk_measurement.add_done_callback(self._on_measured)
         self._memory_alarm.limit_bytes = self._memory_limit.poll()
+        self._memory_alarm.promised_bytes = sum(self._view.reservations().values())
         shortage = self._memory_alarm.poll()
         if shortage and not self._memory_shortage:
             self._memory_holders.restart()

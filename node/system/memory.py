@@ -147,6 +147,7 @@ class MemoryAlarm:
 
     Attributes:
         limit_bytes: it may be changed between two polls.
+        promised_bytes: likewise. State that is already stored will grow by so much, so they count as used.
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
         input_bytes: like `free_bytes`, without scattered memory. It is the room for unfinished messages.
     """
@@ -160,7 +161,7 @@ class MemoryAlarm:
         process_limit: Callable[[int], int] = process_limit,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.limit_bytes = limit_bytes
+        self.limit_bytes, self.promised_bytes = limit_bytes, 0
         self._usage = usage
         self._reclaim = reclaim
         self._process_limit = process_limit
@@ -193,7 +194,7 @@ class MemoryAlarm:
         # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
         mapped = used.address_space - used.data
         data, scattered = used.data - reusable.large_holes, reusable.objects + reusable.small_holes
-        gauge = partial(_Gauge, swapped=used.swapped)
+        gauge = partial(_Gauge, swapped=used.swapped, promised=self.promised_bytes)
         gauges = [
             gauge(
                 "that the node may use (memory_bytes_max)", self.limit_bytes, used.resident, reusable.objects
@@ -224,17 +225,19 @@ class _Gauge(NamedTuple):
     taken: int
     scattered: int
     swapped: int
+    promised: int
 
     @property
     def used_bytes(self) -> int:
-        return (
-            self.taken + self.swapped - min(self.scattered, int(self.limit * REUSABLE_SHARE) + self.swapped)
-        )
+        reusable = min(self.scattered, int(self.limit * REUSABLE_SHARE) + self.swapped)
+        return self.taken + self.swapped + self.promised - reusable
 
     def describe(self) -> str:
         text = f"{self.taken >> 20} MiB of memory are in use, of the {self.limit >> 20} MiB {self.name}"
         if self.swapped >> 20:
             text += f", and {self.swapped >> 20} MiB more are swapped out to its data directory"
+        if self.promised >> 20:
+            text += f", and {self.promised >> 20} MiB are kept free for delayed messages of fair queues"
         return text
 
 

@@ -45,3 +45,12 @@ def test_rows_that_grow_say_what_limits_it() -> None:
                 growing.add(row.name)
     assert growing, "the measurement finds nothing"
     assert growing - {row.name for row in SHARD_ROWS if row.memory} == set()
+
+
+def test_delayed_messages_take_no_more_than_was_kept_free_for_them() -> None:
+    built = delayed_keys()
+    reserved_bytes = sum(built.copy().machine.reservations().values())
+    played = [play(row, built.copy(), nullcontext, LATER_TURNS_MAX) for row in SHARD_ROWS if row.memory]
+    due = max(played, key=size_of)
+    assert reserved_bytes / 2 < size_of(due) - size_of(built.copy()) < reserved_bytes + LOOSE_BYTES_MAX
+    assert not any(due.machine.reservations().values())

@@ -40,6 +40,13 @@ def test_alarm_ends_lower_than_it_begins() -> None:
     assert [bool(process.poll(mib)) for mib in (79, 81, 76, 74, 79)] == [False, True, True, False, False]
 
 
+def test_promised_memory_counts_as_used() -> None:
+    process = Process()
+    process.alarm.promised_bytes = 30 * MIB
+    assert process.poll(45) == "" and process.alarm.free_bytes == 10 * MIB
+    assert "and 30 MiB are kept free for delayed messages" in process.poll(51)
+
+
 def test_alarm_names_the_limit_that_is_near() -> None:
     """Limits of the process count what is mapped, which is more than what is resident."""
     assert "81 MiB of memory are in use, of the 100 MiB that the node" in Process().poll(81)

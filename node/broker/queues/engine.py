@@ -109,6 +109,7 @@ class Engine:
             queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
             So replicas may differ in their timers, and a timer alone must change nothing.
         retimed: the timed queues that this entry has changed.
+        reserving: the queues with `Kind.reserved_bytes`, and some that had any. It is not replicated.
         inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox is not empty.
@@ -158,6 +159,7 @@ class Engine:
         yield
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
+        self.reserving: dict[int, None] = {}
         yield from self.rearm_in_steps()
         self.id_timers = DedupIdTimers(queues)
         for queue in queues.values():
@@ -369,11 +371,21 @@ class Engine:
         """Restore the invariant of `timers` for the queues in `retimed`."""
         for uid in self.retimed:
             queue = self.queues[uid] if uid in self.queues else None  # noqa: SIM401 - `get` is a call
-            if queue is not None and (due := queue.next_due()) and not 0 < queue.due_ts <= due:
+            if queue is None:
+                continue
+            if queue.delayed.count and queue.settings.is_fair:
+                self.reserving[uid] = None
+            if (due := queue.next_due()) and not 0 < queue.due_ts <= due:
                 queue.due_ts = due
                 self.timers.add(due, uid)
                 self.timers.trim(len(self.queues))
         self.retimed = {}
+
+    def reservations(self) -> dict[int, int]:
+        """By uid, the bytes that the timers of a queue may add."""
+        queues = self.queues
+        self.reserving = {uid: None for uid in self.reserving if uid in queues and queues[uid].delayed.count}
+        return {uid: queues[uid].kind.reserved_bytes(queues[uid]) for uid in self.reserving}
 
     def rearm_in_steps(self) -> Steps[None]:
         uids = list(self.retimed)

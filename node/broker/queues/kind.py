@@ -163,6 +163,10 @@ class Kind(Generic[Q, E]):
         """The numbers of ready and of unacked messages, as clients see them."""
         return 0, 0
 
+    def reserved_bytes(self, queue: Q) -> int:
+        """The memory that its delayed messages will add when they become due. Nothing can refuse that then."""
+        return 0
+
     def flow(self, queue: Q, settled: int) -> QueueFlow | None:
         """None: its backlog is no reason to slow publishers down."""
         return None

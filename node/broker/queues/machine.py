@@ -473,6 +473,10 @@ class QueueMachine:
             return 0, 0
         return queue.delayed.count, queue.outbox.message_count
 
+    def reservations(self) -> dict[int, int]:
+        """See `Engine.reservations`."""
+        return self._engine.reservations()
+
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait, as far as it knows them."""
         queue = self._live_or_sealed_queue(uid) or self._engine.ended.get(uid)

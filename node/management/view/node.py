@@ -78,6 +78,14 @@ class NodeView:
         """Each queue of the cluster is reported by the one node that leads its group."""
         return {gid: machine for gid, machine in self.queues.items() if self.leads(gid)}
 
+    def reservations(self) -> dict[int, int]:
+        """By uid, the memory that is kept free for the delayed messages of a queue."""
+        return {
+            uid: size_bytes
+            for machine in self.queues.values()
+            for uid, size_bytes in machine.reservations().items()
+        }
+
     async def read_entry(self, shard: int, index: int) -> Entry:
         """Like `entry`, but it awaits the disk. It also raises KeyError if the replica leaves meanwhile."""
         while shard in self.shards:

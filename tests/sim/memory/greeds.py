@@ -76,8 +76,21 @@ class Flooder(Greedy):
             key = str(number := self.run.new_number())
             headers: Table = {"n": key, self._id_header: key}
             if self._delay_ms:
-                headers["x-delay"] = self._delay_ms + number
+                headers["x-delay"] = self._delay_of(number)
             self.amqp.publish(CHANNEL, self.name, "", b"m", BasicProperties(headers=headers))
+
+    def _delay_of(self, number: int) -> int:
+        return self._delay_ms + number
+
+
+class Scheduler(Flooder):
+    """Its messages are all due at once, `delay_ms` after the first was sent."""
+
+    _due_ms = 0
+
+    def _delay_of(self, _number: int) -> int:
+        self._due_ms = self._due_ms or self.run.world.now_ms + self._delay_ms
+        return max(self._due_ms - self.run.world.now_ms, 1)
 
 
 class Worker(Greedy):
@@ -279,6 +292,7 @@ GREEDS: dict[str, Greed] = {
     "history": Greed([FAIR | {"x-retain-acked": "1h"}], [Flooder, partial(Worker, answer="ack")]),
     "unacked": Greed([FAIR], [Flooder, Worker]),
     "delays": Greed([{}] * 2, [partial(Flooder, delay_ms=DAY_MS)]),
+    "fair-delays": Greed([FAIR] * 4, [partial(Scheduler, burst=200, delay_ms=2_500)]),
     "dead-letters": Greed(
         [{"x-max-length": 0, "x-overflow": "reject-publish"}, *[FAIR | _DEAD_LETTERING] * 2], [Flooder]
     ),

@@ -14,7 +14,7 @@ from cluster.replication import compactor, origin
 from node.broker.queues import machine
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.ordering import fair_order
-from node.broker.queues.state import consumer, refcounts, returned, sorted_records
+from node.broker.queues.state import consumer, delayed, refcounts, returned, sorted_records
 from node.control import audit_archiver, jobs
 from node.protocols.mqtt.connection import inbound
 from node.relay import record_cache
@@ -83,8 +83,12 @@ UNSCALED = (
     (sorted_records, "PAGE_RECORDS"),
 )
 """A seed's tiny values would unpack a backlog, or take minutes to copy it."""
-ADAPTED = ((route_cache, "COSTLY_RUN_BYTES_MIN", 256), (memory_guard, "CONNECTION_SHARE_DIVISOR", 1))
-"""A few dozen queues are a costly fanout, and a consumer fits into a reserve."""
+ADAPTED = (
+    (route_cache, "COSTLY_RUN_BYTES_MIN", 256),
+    (memory_guard, "CONNECTION_SHARE_DIVISOR", 1),
+    (delayed, "BLOCK_RUNS", 32),
+)
+"""A few dozen queues are a costly fanout, a consumer fits into a reserve, and delayed messages are packed."""
 PROGRAM_SHARE = 0.68
 PRESS_MS = 3_000
 SHRUNK_PROGRAM_SHARE, SHRUNK_GROWTH_SHARE = 0.6, 0.22

@@ -34,6 +34,7 @@ from node.sizes import NUMBER_BYTES
 
 PARKED_KEYS_MAX: Final = 65_536
 """So many keys of a fair queue take turns. The first message of a further one waits, with all behind it."""
+PARKED_KEY_BYTES: Final = 320
 CURSORS_MAX: Final = 64
 """Among keys with more messages in work, the lowest hash goes first. One message more hardly changes their shares."""
 STALE_ITEMS_ALLOWED = 256
@@ -310,6 +311,10 @@ class FairOrder(KeyOrder):
 
     def restore_cursors(self, cursors: dict[int, int]) -> None:
         self._clear_indexes({count: count << BUSY_SHIFT | key for count, key in cursors.items()})
+
+    def parking_bytes(self, count: int) -> int:
+        """The most that so many more messages can take: each may have a key of its own."""
+        return PARKED_KEY_BYTES * min(count, max(PARKED_KEYS_MAX - len(self.parked.by_key), 0))
 
     @property
     def memory_bytes(self) -> int:

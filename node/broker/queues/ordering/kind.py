@@ -89,6 +89,9 @@ class KeyedKind(FifoKind):
     def ignores_early_timers(self) -> bool:
         return True
 
+    def reserved_bytes(self, queue: Queue) -> int:
+        return self.order.parking_bytes(queue.delayed.count) if isinstance(self.order, FairOrder) else 0
+
     def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
         """Only a fair queue without limits has one: its backlog waits for nothing but the consumers."""
         if self.replay.remaining or not queue.settings.is_fifo_but_for_fairness:
