@@ -5,6 +5,7 @@ Each kind of command has a row (test_work.py). So a new one that needs admission
 
 from contextlib import nullcontext
 
+from node.broker.queues import engine
 from node.control.memory_survey import Survey
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -54,3 +55,12 @@ def test_delayed_messages_take_no_more_than_was_kept_free_for_them() -> None:
     due = max(played, key=size_of)
     assert reserved_bytes / 2 < size_of(due) - size_of(built.copy()) < reserved_bytes + LOOSE_BYTES_MAX
     assert not any(due.machine.reservations().values())
+
+
+def test_the_memory_stays_free_until_the_due_messages_are_parked(monkeypatch) -> None:
+    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 32)
+    [row] = [row for row in SHARD_ROWS if row.variant == "when all is due"]
+    built = delayed_keys()
+    midway = play(row, built.copy(), nullcontext, 0).machine
+    assert midway.waiting(Q) == (0, 0)
+    assert midway.reservations()[Q] > 0.9 * built.machine.reservations()[Q]

@@ -384,8 +384,9 @@ class Engine:
     def reservations(self) -> dict[int, int]:
         """By uid, the bytes that the timers of a queue may add."""
         queues = self.queues
-        self.reserving = {uid: None for uid in self.reserving if uid in queues and queues[uid].delayed.count}
-        return {uid: queues[uid].kind.reserved_bytes(queues[uid]) for uid in self.reserving}
+        sizes = {uid: queues[uid].kind.reserved_bytes(queues[uid]) for uid in self.reserving if uid in queues}
+        self.reserving = {uid: None for uid in sizes if sizes[uid] or queues[uid].delayed.count}
+        return sizes
 
     def rearm_in_steps(self) -> Steps[None]:
         uids = list(self.retimed)

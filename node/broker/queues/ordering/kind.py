@@ -90,7 +90,11 @@ class KeyedKind(FifoKind):
         return True
 
     def reserved_bytes(self, queue: Queue) -> int:
-        return self.order.parking_bytes(queue.delayed.count) if isinstance(self.order, FairOrder) else 0
+        """Messages that are due wait in their lanes for a while, because an entry parks only some."""
+        if not isinstance(order := self.order, FairOrder):
+            return 0
+        returned = sum([lane.returned.run_count for lane in queue.in_order])
+        return order.parking_bytes(queue.delayed.count + queue.ready_count - order.parked.count - returned)
 
     def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
         """Only a fair queue without limits has one: its backlog waits for nothing but the consumers."""
