@@ -155,6 +155,12 @@ def position_behind(block: bytes, values: Sequence[int]) -> int:
     return stop
 
 
+def count_up_to(block: bytes, field: int, value: int) -> int:
+    """Like `bisect_right` in a column by which the block is sorted."""
+    low, distances = _base_and_deltas(block, field)
+    return bisect_right(distances, value - low) if distances else record_count(block) * (low <= value)
+
+
 def lowest_from(block: bytes, field: int, first: int) -> int | None:
     """Return a lower bound of the values from `first` on, which is not below it. None: there is no such value."""
     low, high = bounds(block, field)

@@ -477,8 +477,9 @@ def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
     if isinstance(block, list):
         yield from block[max(bisect_right(block, position, key=_start_of) - 1, 0) :]
         return
-    starts = columns.column(block, START_COLUMN)
-    for at in range(max(bisect_right(starts, position) - 1, 0), len(starts)):
+    for at in range(
+        max(columns.count_up_to(block, START_COLUMN, position) - 1, 0), columns.record_count(block)
+    ):
         values = columns.record(block, at)
         yield Extent(
             packed.run_of(values),
