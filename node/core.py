@@ -27,6 +27,7 @@ from node.broker.queues.commands.costs import ShardCosts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.observer import Observations
 from node.broker.queues.streams import commands as streams
+from node.broker.queues.streams.local_reading import LocalSlices
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Capability
 from node.control.alarms import propagate_alarms
@@ -161,9 +162,9 @@ class NodeCore:
             self.shards[handle.id] = self.queues[handle.id] = handle.machine
             self.exit_counts.watch(handle.id, handle.machine)
             handle.machine.report_to(self._observations, handle.id)
-        else:
-            self.shards.pop(handle.id, None)
-            self.queues.pop(handle.id, None)
+        elif handle.id in self.shards:
+            del self.shards[handle.id], self.queues[handle.id]
+            self.frontend.on_replica_gone(handle.id)
 
     # -- NodeInterface --------------------------------------------------------------------------------------
 
@@ -257,6 +258,13 @@ class NodeCore:
     def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
         stream = self.shards[group].stream(uid) if group in self.shards else None
         return stream is not None and name in (stream.publishing_ids if is_publisher else stream.offsets)
+
+    def local_slices(
+        self, group: int, consumer: int, next_id: int, *, slices_max: int, bytes_max: int
+    ) -> LocalSlices | None:
+        if group not in self.shards:
+            return None
+        return self.shards[group].local_slices(consumer, next_id, slices_max=slices_max, bytes_max=bytes_max)
 
     def has_sealed(self, group: int, uid: int) -> bool:
         return (

@@ -253,6 +253,12 @@ class DeliveryTimes(NamedTuple):
     times: list[tuple[int, int]]
 
 
+class StreamGrew(NamedTuple):
+    """A local reader may have new messages; see streams/local_reading.py. It is never relayed."""
+
+    consumer: int
+
+
 class ActiveConsumerChanged(NamedTuple):
     """A member of a group must begin or stop reading. The group waits for `answer_activation`; see streams/groups.py.
 
@@ -407,6 +413,7 @@ QueueEffect = (
     | Recall
     | Rewound
     | DeliveryTimes
+    | StreamGrew
     | ActiveConsumerChanged
     | TracedDelivery
     | LivenessChallenge

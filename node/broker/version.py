@@ -109,6 +109,7 @@ class Capability:
     LAST_ATTEMPTS = Behaviour.RELEASE_1_2  # deliveries that become dead letters unless they are settled
     ROOM_FOR_COMMITS = Behaviour.RELEASE_1_2  # the messages of a commit depend on room for all of them
     SETTLE_ON_SEND = Behaviour.RELEASE_1_2  # such a delivery frees its unique id when it is assigned
+    LOCAL_READERS = Behaviour.RELEASE_1_2  # acks move the cursor of a stream's reader that has no window
     EXPIRY_EXTENSIONS = Behaviour.RELEASE_1_2  # a longer time to live goes ahead of a paused backfill
     PAUSED_WILLS = Behaviour.RELEASE_1_2  # later wills leave the outbox before one that waits for memory
 

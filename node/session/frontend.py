@@ -27,6 +27,7 @@ from node.broker.effects import (
     Recall,
     Reply,
     Rewound,
+    StreamGrew,
     TracedDelivery,
 )
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
@@ -122,6 +123,7 @@ class Frontend:
         self.moves = self._context.moves
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
             Rewound: self._on_rewound,
+            StreamGrew: self._on_stream_grew,
             Cancelled: self._on_cancelled,
             TracedDelivery: self._context.consumers.notes.on_effect,
             DeliveryTimes: partial(_pass_to_chunk_reader, self._context.consumers.by_id, ChunkReader.dated),
@@ -276,6 +278,8 @@ class Frontend:
                 return_surplus(context.consumers)
         self._fanouts.tick()
         context.locator.tick()
+        if context.locator.chunks.by_key:
+            context.locator.chunks.tick(now_ms, context.memory.own_room.budget_bytes)
         if context.requests.readable.waits:
             context.requests.readable.fire()
         if context.timers.due_ms <= now_ms:
@@ -544,6 +548,10 @@ class Frontend:
         if (consumer := self._context.consumers.by_id.get(effect.consumer)) is not None:
             consumer.rewound()
 
+    def _on_stream_grew(self, effect: StreamGrew) -> None:
+        if (consumer := self._context.consumers.by_id.get(effect.consumer)) is not None:
+            consumer.flush()
+
     def _on_active_consumer_changed(self, effect: ActiveConsumerChanged) -> None:
         consumer = self._context.consumers.by_id.get(effect.consumer)
         if isinstance(consumer, ChunkReader):
@@ -566,6 +574,13 @@ class Frontend:
         """Resume the deliveries and the scripts that wait for `NodeInterface.fetch_records`."""
         self._context.consumers.retry_pending_reads()
         self._context.requests.readable.fire()
+
+    def on_replica_gone(self, group: int) -> None:
+        """No `StreamGrew` will wake the local readers of a shard any more. The next tick does."""
+        consumers = self._context.consumers
+        for consumer in consumers.by_id.values():
+            if consumer.reads_chunks and consumer.group == group:
+                consumers.awaiting[consumer.id] = consumer
 
     def on_lease(self) -> None:
         """Resume what has waited for the lease on the metadata, which is valid now."""

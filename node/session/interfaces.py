@@ -17,6 +17,7 @@ from cluster.types import Entry
 from node.broker.effects import Slice
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.streams.commands import Seek
+from node.broker.queues.streams.local_reading import LocalSlices
 from node.config.addresses import Address
 from node.errors import InternalError
 from node.session.access.remote_grant import AccessQuestion
@@ -121,6 +122,11 @@ class NodeInterface(Protocol):
 
     def knows_name(self, group: int, uid: int, name: bytes, *, is_publisher: bool) -> bool:
         """Whether the local replica of a stream has a stored offset, or a publisher, of this name. False: unknown."""
+
+    def local_slices(
+        self, group: int, consumer: int, next_id: int, *, slices_max: int, bytes_max: int
+    ) -> LocalSlices | None:
+        """The next messages of a stream's local reader; see `next_slices`. None also if the node has no replica."""
 
     def has_sealed(self, group: int, uid: int) -> bool:
         """Whether the local replica of a shard has sealed a queue, and has applied all of that entry."""

@@ -87,7 +87,9 @@ def store(connection: Connection, burst: Publish) -> None:
     for _, count, packed in burst.runs:
         assert are_records(packed, 0, count, len(packed))
         for subscription in list(connection.subscriptions.values()):
-            subscription.send_records(packed, 0, count, first_offset=burst.first_seq, time_ms=0)
+            subscription.send_chunks(
+                subscription.build_chunks(packed, 0, count), first_offset=burst.first_seq, time_ms=0
+            )
     if total == 7:
         burst.channel.fail(NotFound("deleted"))
     else:

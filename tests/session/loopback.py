@@ -154,6 +154,11 @@ class Loopback:
         stream = self.machines[group].stream(uid) if group not in self.relayed else None
         return stream is not None and name in (stream.publishing_ids if is_publisher else stream.offsets)
 
+    def local_slices(self, group: int, consumer: int, next_id: int, **bounds: int) -> Any:
+        return (
+            None if group in self.relayed else self.machines[group].local_slices(consumer, next_id, **bounds)
+        )
+
     def has_sealed(self, group: int, uid: int) -> bool:
         return group not in self.relayed and self.machines[group].is_sealed(uid)
 

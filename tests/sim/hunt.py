@@ -30,6 +30,7 @@ from tests.sim.mutants import (
     hollowing,
     key_order,
     links,
+    local_readers,
     members,
     memory,
     moves,
@@ -86,6 +87,7 @@ MUTANTS = {
     "backlogs": moves.MUTANTS,
     "streams": [*streams.MUTANTS, *key_order.MUTANTS, *replay.MUTANTS],
     "groups": [*groups.MUTANTS, *memory.STREAM_MUTANTS],
+    "readers": local_readers.MUTANTS,
     "swarm": [
         *hollowing.MUTANTS,
         *protocols.MUTANTS,
@@ -200,6 +202,7 @@ def _replica_failure(seed: int) -> str:
 RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
     "unique": _failure_with("unique jobs"),
+    "readers": _failure_with("stream protocol", "local reading"),
     "window": _failure_with("dedup window"),
     "steps": _failure_with("wide fanouts", "policies"),
     "job-steps": _job_step_failure,

@@ -37,6 +37,7 @@ from tests.sim.mqtt.part import Mqtt
 from tests.sim.operators import Hollowing, Policies, RollingUpgrade
 from tests.sim.part import Part
 from tests.sim.play import Play
+from tests.sim.protocols.local_readers import LocalReaders
 from tests.sim.protocols.parts import Amqp10, Stomp
 from tests.sim.protocols.stream import StreamProtocol
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues
@@ -124,6 +125,7 @@ FEATURES: dict[str, Row] = {
     "wide fanouts": Row(0.15, "wide deliveries"),
     "streams": Row(0.2, "stream reads"),
     "stream protocol": Row(0.15, "stream chunks"),
+    "local reading": Row(0.5, "local chunks"),  # of a seed with the stream protocol
     **{name: Row(0.35, f"through {kind.title}") for name, kind in CHAINS.items()},
     "links from streams": Row(0, "through shovel from a stream"),
     "links to streams": Row(
@@ -252,7 +254,10 @@ def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
     if "streams" in names:
         yield Streams(run, rng)
     if "stream protocol" in names:
-        yield StreamProtocol(run, rng)
+        protocol = StreamProtocol(run, rng)
+        if "local reading" in names:
+            yield LocalReaders(run, rng, protocol)
+        yield protocol
     if "wide fanouts" in names:
         yield WideFanout(run, rng)
 
@@ -315,9 +320,8 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
 
 def run_without_limits(seed: int) -> Report:
     """For the recorded seeds of other features, whose stories the newer ones would change."""
-    return staged(
-        seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window", "small memory", *REPUBLISHING}
-    ).execute()
+    newer = {"delivery limits", "unique jobs", "dedup window", "small memory", "local reading", *REPUBLISHING}
+    return staged(seed, drawn(seed) - newer).execute()
 
 
 def coverage(runs: Iterable[Set[str]]) -> list[str]:

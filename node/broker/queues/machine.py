@@ -60,6 +60,7 @@ from node.broker.queues.streams import forgetting
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.handlers import facts_of
 from node.broker.queues.streams.kind import stream_of
+from node.broker.queues.streams.local_reading import LocalSlices, next_slices
 from node.broker.queues.streams.overtaking import reference_count
 from node.broker.queues.streams.stream import Stream
 from node.broker.queues.streams.summary import AttachedReader, attached_readers
@@ -465,6 +466,11 @@ class QueueMachine:
     def stream_facts(self, uid: int, name: bytes, place: Seek) -> bytes | Rejection:
         """Return what the command `query_stream` would reply."""
         return facts_of(self._engine, uid, name, place)
+
+    def local_slices(
+        self, consumer: int, next_id: int, *, slices_max: int, bytes_max: int
+    ) -> LocalSlices | None:
+        return next_slices(self._engine, consumer, next_id, slices_max=slices_max, bytes_max=bytes_max)
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""

@@ -37,10 +37,11 @@ from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.clients.client import ClientSession
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.client_credit import ClientCredit
-from node.session.delivery.consumer import ENDED, ClientConsumer, window_of
+from node.session.delivery.consumer import ENDED, NO_CREDIT, ClientConsumer, window_of
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer
+from node.session.delivery.local_reader import LocalReader, can_read_locally
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.start_check import StartCheck
 from node.session.delivery.stream_reader import StreamReader
@@ -216,16 +217,24 @@ def _recheck_read_access(session: ClientSession, name: str, bound: BindingRecord
 def _consumer_class(
     channel: ClientChannel, name: str, options: ConsumerOptions, reading: StreamReadOptions | None
 ) -> Callable[..., ClientConsumer]:
+    node = channel.session.node
+    metadata = node.metadata
+    record = metadata.topology.queue(channel.session.vhost, name)
     if reading is None:
         if options.link:
             return LinkConsumer
-        metadata = channel.session.node.metadata
-        record = metadata.topology.queue(channel.session.vhost, name)
         is_buffer = record is not None and PURPOSE_ARGUMENT in record.arguments
         return ForeignLinkConsumer if is_buffer and not metadata.parameters.cluster_name() else ClientConsumer
     if reading.in_chunks:
         is_member = reading.partition is not None
-        return partial(ChunkReader, channel.session, reading.filter, reading.start, is_member=is_member)
+        is_local = not is_member and record is not None and can_read_locally(node, record)
+        return partial(
+            LocalReader if is_local else ChunkReader,
+            channel.session,
+            reading.filter,
+            reading.start,
+            is_member=is_member,
+        )
     return partial(FilteredReader, channel.session, reading.filter) if reading.filter else StreamReader
 
 
@@ -264,7 +273,8 @@ def _attach_after_predecessor(
         consumer=consumer.id,
         prefetch=consumer.capped_window,
         no_ack=consumer.no_ack,
-        is_closed=consumer.may_be_scheduled and isinstance(channel.limit, ClientCredit),
+        is_closed=consumer.state is NO_CREDIT
+        or (consumer.may_be_scheduled and isinstance(channel.limit, ClientCredit)),
     )
     successions = channel.session.context.successions
     with successions.register_newcomer(consumer.id) as newcomer:

@@ -142,6 +142,7 @@ def read_chunks(
     yield from consume(channel, name, tag, ConsumerOptions(arguments or {}, no_ack=True, reading=reading))
     reader = channel.consumers[tag]
     assert isinstance(reader, ChunkReader)
+    reader.begin()
     return reader
 
 

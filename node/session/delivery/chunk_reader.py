@@ -103,6 +103,15 @@ class ChunkReader(FilteredReader):
                 break
         return has_sent
 
+    def begin(self) -> None:
+        """Call this when it is attached. It is flushed at the end of this turn."""
+        self._consumers.locator.chunks.join(self.uid, self.id)
+        self._stall(self._session)
+
+    def end(self) -> None:
+        super().end()
+        self._consumers.locator.chunks.leave(self.uid, self.id)
+
     def dated(self, effect: DeliveryTimes) -> None:
         times = self._times
         while times and times[-1][0] >= effect.times[0][0]:  # ids come again after a rewind

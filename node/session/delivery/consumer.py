@@ -54,7 +54,9 @@ class State(Enum):
     """
 
     ACTIVE = auto()
-    NO_CREDIT = auto()  # its `SharedCredit` has long been used up, so its window in the group is closed
+    NO_CREDIT = (
+        auto()
+    )  # its window in the group is closed: it has long lacked `SharedCredit`, or is a `LocalReader`
     ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
 
 
@@ -393,6 +395,11 @@ class ClientConsumer:
     @property
     def is_rewinding(self) -> bool:
         return self._pending_rewinds > 0
+
+    @property
+    def lacks_credit(self) -> bool:
+        """Whether messages may be waiting for its client's credit."""
+        return self.state is NO_CREDIT or self.read_ahead.count > 0
 
     @property
     def assigned_count(self) -> int:

@@ -88,7 +88,7 @@ class Diversion:
 
     def resume(self) -> None:
         for consumer in self._consumers:
-            if consumer.read_ahead.count:
+            if consumer.read_ahead.count or consumer.reads_chunks:  # a local reader buffers nothing
                 consumer.flush()
 
 

@@ -4,7 +4,7 @@ A run is delivered in slices, and mostly in order. So the locator remembers wher
 next slice of the run usually begins there. Slices that are scattered over many entries are read by block_indexes.py.
 """
 
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Sequence
 from typing import Any, TypeVar
 
 from cluster.interfaces import LostEntry, RepairPending
@@ -17,6 +17,8 @@ from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import KIND_ENQUEUE, KIND_ENQUEUE_COPIED, is_placeholder
 from node.errors import InternalError
 from node.message import codec
+from node.message.chunk import Chunk
+from node.session.delivery.shared_chunks import Key, SharedChunks
 from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, 0, b"")
@@ -37,7 +39,17 @@ class Locator:
         due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_block_indexes", "_decoded", "_last_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
+    __slots__ = (
+        "_block_indexes",
+        "_decoded",
+        "_last_entry",
+        "_lease",
+        "_node",
+        "_runs",
+        "chunks",
+        "due_ms",
+        "lapsed",
+    )
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
@@ -48,6 +60,7 @@ class Locator:
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
         self._last_entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
         self._decoded: tuple[bytes, object, Any] = _NOT_DECODED
+        self.chunks = SharedChunks()
         self.due_ms = 0
 
     def tick(self) -> None:
@@ -59,6 +72,7 @@ class Locator:
         self.tick()
         self._runs.clear()
         self._block_indexes.clear()
+        self.chunks.clear()
 
     def is_leased(self, group: int) -> bool:
         return self._lease.is_valid and group not in self.lapsed
@@ -129,6 +143,13 @@ class Locator:
             self._decoded = (data, (decode, offset, count), decode(data, offset, count))
         result: T = self._decoded[2]
         return result
+
+    def take_chunks(self, key: Key) -> Sequence[Chunk] | None:
+        """Those that another reader has made of a slice. None: call `locate`."""
+        if not self.is_leased(key[0]) or (kept := self.chunks.take(key)) is None:
+            return None
+        self.due_ms = kept.due_ms
+        return kept.chunks
 
     def sizes(self, group: int, piece: Slice) -> Iterator[int]:
         """The bytes of each message of a slice. Raises what `locate` raises."""

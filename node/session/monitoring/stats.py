@@ -8,7 +8,7 @@ from typing import Final
 from node.message.field_types import shown
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession, Row
-from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.progress import IDLE_MS, SENT_MS
 from node.session.delivery.stream_reader import beyond_end
 
@@ -113,7 +113,7 @@ def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, no
     if state == HEALTHY:
         return None
     if state == IDLE:
-        return "no_credit" if consumer.state is NO_CREDIT or consumer.read_ahead.count else None
+        return "no_credit" if consumer.lacks_credit else None
     if session.context.gate.is_stopped(session):
         return "blocked"
     if not session.writable or (session.unread_bytes and now_ms - session.read_ms >= SLOW_HOLD_MS):

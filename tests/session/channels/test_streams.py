@@ -17,6 +17,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.codec import scan
 from node.session.channels import streams
 from node.session.channels.channel import ClientChannel
+from node.session.delivery import local_reader
 from node.session.flow_control.accounting import charged_bytes
 from tests.session.client import content
 from tests.session.delivery.stream_clients import writer
@@ -174,6 +175,7 @@ def test_each_credit_brings_one_run_with_its_time(broker):
 
 def test_the_window_grows_with_the_chunks_and_the_reader_gets_all(broker, monkeypatch):
     monkeypatch.setattr(commands, "NO_ACK_WINDOW", 4)
+    monkeypatch.setattr(local_reader, "has_ample_retention", lambda _settings: False)
     client = writer(broker)
     for _ in range(5):
         client.publish("s", *[b"m"] * 10)

@@ -25,7 +25,7 @@ from cluster.replication.state_machine import ApplyContext
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.roster import NODE_ID_MAX
 from cluster.types import METADATA_GROUP, Entry, EntryKind
-from node.broker.effects import Recall, TracedDelivery
+from node.broker.effects import Recall, StreamGrew, TracedDelivery
 from node.broker.queues.machine import QueueMachine
 from node.relay import record_cache
 from tests.node.parts import groups_of, handles_of, replica_set_of
@@ -54,8 +54,11 @@ class Expected:
 
 
 def comparable(effects: Iterable[object]) -> list[str]:
-    """A restarted replica has fewer idle timers, so it repeats fewer recalls. It also follows fewer messages."""
-    return [repr(effect) for effect in effects if type(effect) not in (Recall, TracedDelivery)]
+    """A restarted replica has fewer idle timers, so it repeats fewer recalls. It also follows fewer messages.
+
+    Which local readers are woken depends on how far they have read, which is in no log.
+    """
+    return [repr(effect) for effect in effects if type(effect) not in (Recall, StreamGrew, TracedDelivery)]
 
 
 class Reference:

@@ -52,7 +52,7 @@ def a_rewind_leaves_the_cursor(patch: Patch) -> None:
 
 
 def readers_are_not_woken(patch: Patch) -> None:
-    patch.setattr(readers, "wake", lambda _queue, _stream: None)
+    patch.setattr(readers, "wake", lambda *_: None)
 
 
 def the_cursor_is_stored_as_the_offset(patch: Patch) -> None:

@@ -8,7 +8,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from tests.amqp_client import Received
 from tests.node.parts import known_leader
-from tests.sim import workloads
+from tests.sim import swarm, workloads
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import lose, restart
 from tests.sim.recovery import depths, recover
@@ -61,6 +61,16 @@ def test_named_publishers_and_a_group_lose_and_repeat_nothing():
     report = workloads.groups(6).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
     assert report.changes["stream chunks"]
+
+
+def test_local_readers_get_what_the_group_gets():
+    report = swarm.staged(1, {"stream protocol", "local reading", "queue moves"}).execute()
+    assert not report.failure, f"{report.failure}\n{report.where}"
+    assert report.changes.keys() >= {
+        "local chunks",
+        "shared chunks",
+        "local readers that opened their windows",
+    }
 
 
 def test_move_policy_weighs_retained_messages_that_have_outlived_their_setting():

@@ -117,7 +117,7 @@ def close_session(request_id: int, session: int) -> Parts:
 
 
 def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
-    """Settle deliveries of a consumer. Ids that the consumer does not hold are ignored."""
+    """Settle deliveries of a consumer. Ids that it does not hold are ignored, unless it is a stream's local reader."""
     return _frame_with_ranges(CommandKind.SETTLE, SETTLE_STRUCT.pack(consumer, len(ranges)), ranges)
 
 

@@ -59,6 +59,8 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
             if engine.observer.flagged:
                 engine.observer.appended(part, stream.history.end)
             _append(queue, stream, part, sizes, now, head_bytes=head_bytes)
+        if runs:
+            readers.wake(queue, stream, engine)
         return
     runs = [part for one in runs for part in split_by_size(one, sizes)]
     runs = split_by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
@@ -89,7 +91,6 @@ def _append(
                 run, count, size_bytes = last_part(run, count), 0, 0
             count, size_bytes = count + 1, size_bytes + size
         _append_extent(stream, run, now, size_bytes, is_even=count == 1, head_bytes=head_bytes)
-    readers.wake(queue, stream)
 
 
 def append_due_delayed(queue: Queue, stream: Stream, engine: Engine) -> None:
@@ -111,7 +112,7 @@ def append_due_delayed(queue: Queue, stream: Stream, engine: Engine) -> None:
             is_even=True,
             head_bytes=key_of(run),
         )
-    readers.wake(queue, stream)
+    readers.wake(queue, stream, engine)
 
 
 def _begin_incarnation(queue: Queue, stream: Stream, engine: Engine) -> None:

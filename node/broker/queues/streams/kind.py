@@ -131,6 +131,8 @@ class StreamKind(Kind[Queue, Engine]):
     # --- acks and returns: each only releases the reader's own references ---
 
     def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
+        if readers.is_local(consumer) and engine.version >= Behaviour.RELEASE_1_2:
+            readers.follow_local_reader(queue, self.stream, engine, consumer, ranges)
         if consumer.next_id <= self.history.end and needs_more_read_ahead(consumer):
             engine.effects.late = consumer
         engine.refcounts.release(queue, engine.release(consumer, queue, ranges))

@@ -8,6 +8,9 @@ A reader has its own reference to what it holds. Every way of settling only rele
 In a stream, the rotations of the `ConsumerSet` are work lists: a reader leaves them when it has caught up, and `wake`
 brings it back. So an ack costs the same with any number of readers, and a publish nothing for those without credit.
 
+A reader of chunks that has neither a name nor a window is local: its node finds its messages (local_reading.py), and
+the group only follows its acks.
+
 Of the attached readers with one name, only the oldest is served. The others are on standby. The name's stored offset
 is that of the first message which its reader has neither acked nor rejected for good. The members of a group
 (groups.py) have a name too, but only their clients store offsets.
@@ -16,6 +19,7 @@ is that of the first message which its reader has neither acked nor rejected for
 from operator import attrgetter
 from typing import Final
 
+from node.broker.effects import StreamGrew
 from node.broker.queues.commands.consuming import ALL_IDS, range_pairs
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Ranges
@@ -95,6 +99,21 @@ def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
             stream.offsets.put(reader.name, StoredOffset(offset, now))
 
 
+def is_local(reader: Consumer) -> bool:
+    return reader.is_dated and not (reader.window or reader.name)
+
+
+def follow_local_reader(
+    queue: Queue, stream: Stream, engine: Engine, reader: Consumer, ranges: Ranges
+) -> None:
+    """Move its cursor behind the messages that its node has settled."""
+    for first, last in range_pairs(ranges):
+        start, stop = max(first, reader.next_id) - 1, min(last, stream.history.end)
+        if start < stop:
+            engine.effects.delivered[reader.key[0]][queue.uid] += stream.count_between(start, stop)
+            reader.next_id, queue.consumers.dirty[reader.key] = stop + 1, None
+
+
 def return_deliveries(
     queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *, is_unsent: bool
 ) -> None:
@@ -112,19 +131,21 @@ def return_deliveries(
             engine.effects.rewound(reader.key)
 
 
-def wake(queue: Queue, stream: Stream) -> None:
+def wake(queue: Queue, stream: Stream, engine: Engine) -> None:
     """Call this when the stream has grown."""
     by_key = queue.consumers.by_key
     keys, stream.readers_to_wake = by_key if stream.readers_to_wake is None else stream.readers_to_wake, {}
     for reader in sorted(filter(None, map(by_key.get, keys)), key=_number_of):
         queue.consumers.serve(reader)
+        if reader.key[0] == engine.effects.local_node and is_local(reader):
+            engine.effects.add(reader.key[0], StreamGrew(reader.key[1]))
 
 
 def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
     """Serve the readers in the rotations, within the budget of the entry."""
     consumers, history, live = queue.consumers, stream.history, engine.refcounts.recent
     while engine.slices_left > 0 and (reader := consumers.take_next()) is not None:
-        _note_for_wake(queue, stream, reader)
+        note_for_wake(queue, stream, reader)
         credit = min(reader.window, WINDOW_MAX) + reader.read_ahead - reader.unacked
         if credit <= 0 or reader.next_id > history.end or not history.count:
             continue
@@ -156,7 +177,7 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
         consumers.update_reading_ahead(reader)
 
 
-def _note_for_wake(queue: Queue, stream: Stream, reader: Consumer) -> None:
+def note_for_wake(queue: Queue, stream: Stream, reader: Consumer) -> None:
     if stream.readers_to_wake is not None:
         stream.readers_to_wake[reader.key] = None
         if len(stream.readers_to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream

@@ -53,8 +53,9 @@ class Stream(CountedByOwner):
         incarnations: those of its group in which it has taken messages, each with its first offset. If all disks go
             back, an offset is given out again, but in another incarnation. They include the gaps; see `gaps`.
         incarnation: the id of the last one; 0: there is none.
-        readers_to_wake: the readers that have left the rotations since the stream last grew, by their keys. None: any
-            may have. It is not saved, because to wake the others changes nothing.
+        readers_to_wake: the readers that have left the rotations since the stream last grew, and the local ones that
+            have reached its end on this node, by their keys. None: any may have. It is not saved, because to wake the
+            others changes nothing.
     """
 
     history: History

@@ -1,9 +1,11 @@
 """A subscription: its credit, its chunks, and the ConsumerUpdate that waits for its answer."""
 
 from collections import deque
+from collections.abc import Iterable
 from typing import Any, Final
 
 from node.message.channel_events import Request
+from node.message.chunk import Chunk
 from node.protocols.stream.connection.events import CREDIT_GRANTED, ConsumerUpdateAnswered
 from node.protocols.stream.connection.handle import Handle, SharedConnectionState
 from node.protocols.stream.wire import frames
@@ -43,40 +45,41 @@ class Subscription(Handle):
         self._update_id = 0
         self._pending_update_is_active: bool | None = None  # what the open ConsumerUpdate says
 
-    def send_records(
-        self,
-        data: bytes,
-        offset: int,
-        count: int,
-        *,
-        first_offset: int,
-        time_ms: int,
-        committed_offset: int = 0,
-    ) -> int:
-        """Deliver records in as few chunks as the frame size allows. Those beyond the credit are held.
+    @property
+    def chunk_bytes_max(self) -> int:
+        return self._shared.frame_max - DELIVER_HEAD_BYTES[self._shared.deliver_version]
+
+    def build_chunks(self, data: bytes, offset: int, count: int) -> list[Chunk]:
+        """Convert records into as few chunks as the frame size allows.
 
         A message that fits into no frame goes alone in a larger one. Most clients take that, and nothing else would
         let them read on.
-
-        Returns:
-            The bytes of their frames.
         """
-        if not self.is_open:
-            return 0
-        self.accept()
-        shared, size_bytes = self._shared, 0
-        version = shared.deliver_version
-        room = shared.frame_max - DELIVER_HEAD_BYTES[version]
+        chunks, room = list[Chunk](), self.chunk_bytes_max
         while count:
             entries, taken, offset = chunk_entries(data, offset, min(count, CHUNK_MESSAGES_MAX), room)
             if not taken:
                 entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES)
-                self.oversized_offset = first_offset
+            chunks.append(Chunk(entries, taken, chunk_crc(entries)))
+            count -= taken
+        return chunks
+
+    def send_chunks(
+        self, chunks: Iterable[Chunk], *, first_offset: int, time_ms: int, committed_offset: int = 0
+    ) -> int:
+        """Returns the bytes of their frames. Those beyond the credit are held."""
+        if not self.is_open:
+            return 0
+        self.accept()
+        shared, size_bytes = self._shared, 0
+        for entries, count, crc in chunks:
             head = frames.deliver_head(
-                version, self.number, len(entries), crc=chunk_crc(entries),
-                count=taken, first_offset=first_offset, time_ms=time_ms, committed_offset=committed_offset,
+                shared.deliver_version, self.number, len(entries), crc=crc,
+                count=count, first_offset=first_offset, time_ms=time_ms, committed_offset=committed_offset,
             )  # fmt: skip
             frame_bytes = len(head) + len(entries)
+            if frame_bytes > shared.frame_max:
+                self.oversized_offset = first_offset
             if self.credit:
                 self.credit -= 1
                 shared.chunks += head, entries
@@ -84,8 +87,7 @@ class Subscription(Handle):
                 self._held_frames.append((head, entries))
                 shared.held_bytes += frame_bytes
             size_bytes += frame_bytes
-            first_offset += taken
-            count -= taken
+            first_offset += count
         return size_bytes
 
     def add_credit(self, chunks: int) -> None:

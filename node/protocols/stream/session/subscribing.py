@@ -1,12 +1,13 @@
 """The channel of one subscription: its reader, its chunks, and its turns in a group of single active consumers."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, assert_never
 
 from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.errors import NotFound, PreconditionFailed
 from node.message.channel_events import Request
+from node.message.chunk import Chunk
 from node.protocols.stream.connection.events import ConsumerUpdateAnswered, CreditGranted
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.session.channel import StreamChannel
@@ -20,6 +21,7 @@ from node.session.channels.streams import read_chunks
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.shared_chunks import Key
 from node.session.flow_control import charges
 from node.session.interfaces import OversizedDelivery
 from node.session.pending_requests import Script
@@ -115,13 +117,39 @@ class SubscriptionChannel(StreamChannel):
     def chunk_credit(self) -> int:
         return self.wire.credit
 
+    def write(self, consumer: ClientConsumer, piece: Slice) -> None:
+        """Another reader's chunks save the records, unless the firehose needs them."""
+        context, chunks = self.session.context, None
+        if context.locator.chunks.by_key and self.session.vhost not in context.firehose.vhosts:
+            chunks = context.locator.take_chunks(self.key_of(consumer, piece))
+        if chunks is None:
+            super().write(consumer, piece)
+            return
+        self._send(piece, chunks)
+        for traffic in self.holders[consumer.id].traffic:
+            traffic.deliver_no_ack += piece.count
+
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - a chunk has neither
+        reader, locator = self.reader, self.session.context.locator
+        assert reader is not None, "deliveries follow `begin`"
+        chunks = self.wire.build_chunks(data, offset, piece.count)
+        locator.chunks.keep(
+            reader.uid,
+            self.key_of(reader, piece),
+            chunks,
+            due_ms=locator.due_ms,
+            now_ms=self.session.node.now_ms(),
+        )
+        self._send(piece, chunks)
+
+    def key_of(self, reader: ClientConsumer, piece: Slice) -> Key:
+        return (reader.group, *piece[:4], self.wire.chunk_bytes_max)
+
+    def _send(self, piece: Slice, chunks: Sequence[Chunk]) -> None:
         wire, oversized, reader = self.wire, self.wire.oversized_offset, self.reader
         assert reader is not None, "deliveries follow `begin`"
-        size_bytes = wire.send_records(
-            data,
-            offset,
-            piece.count,
+        size_bytes = wire.send_chunks(
+            chunks,
             first_offset=piece.first_id - 1,
             time_ms=reader.time_ms(piece),
             committed_offset=reader.last_offset,
