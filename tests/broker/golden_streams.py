@@ -30,6 +30,8 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
     made = _create(uid, rng.choice(RETENTIONS)) + _enqueue(uid, (1, 30, 30)) + _enqueue(uid, (30, 30))
     if rng.random() < 0.3:
         return made + _with_names(rng, ts, uid)
+    if rng.random() < 0.25:
+        return made + _with_local_reader(rng, ts, uid)
     for reader, name in enumerate((b"a", b"a", b""), uid):
         attach = commands.attach(
             1, 1, reader, uid, prefetch=3, no_ack=False, exclusive=False, priority=0, is_pinned=name == b"a"
@@ -69,6 +71,16 @@ def _with_names(rng: random.Random, ts: int, uid: int) -> Parts:
     )
     made += forget(1, uid, rng.choice(list(RememberedState)), ts + rng.randint(0, 1))
     return made + streams.query_stream(1, uid, rng.choice((b"g", b"p")), _seek(rng, ts))
+
+
+def _with_local_reader(rng: random.Random, ts: int, uid: int) -> Parts:
+    """Its acks move its cursor, and it may then open its window."""
+    attach = commands.attach(
+        1, 1, uid, uid, prefetch=3, no_ack=True, exclusive=False, priority=0, is_closed=True
+    )
+    made = streams.attach_reader(attach, _seek(rng, ts), is_dated=True) + _enqueue(uid, (1, 1))
+    made += commands.settle(uid, [(1, rng.randint(2, 9))])
+    return made + rng.choice(((), commands.resize_window(uid, 2)))
 
 
 def _create(uid: int, arguments: Table) -> Parts:
