@@ -28,6 +28,7 @@ FIGURES = {
     "p99_ms": "p99, ms",
     "core_percent": "CPU, % of a core",
     "cpu_us": "CPU, µs a message",
+    "idle_percent": "of it on the other nodes, %",
     "peak_mib": "most memory, MiB",
     "grown_mib": "of which new, MiB",
 }

@@ -1,6 +1,8 @@
 """Writes a stream, and replays it from its start, beside RabbitMQ: over AMQP 0-9-1, and on the stream port."""
 
+import ctypes
 import itertools
+import time
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
@@ -30,7 +32,10 @@ STREAM_CLIENTS: Settings = AMQP_CLIENTS | {"protocol": "stream", "prefetch": 10,
 OVER_AMQP = f"{WARREN} over AMQP 0-9-1"
 
 PHASES = ("writing", "replaying")
-FIGURES = ("rate", "cpu_us")
+SHARED_PHASE = "ten readers on three nodes"
+SHARED_READERS = 10
+"""They replay one stream at once, on the stream port. Their rate is that of all together."""
+FIGURES = ("rate", "cpu_us", "idle_percent")
 REPLAY_S_MAX = 1.5
 """No further replay begins after so long, or after the time of a round."""
 
@@ -43,6 +48,10 @@ class Contender(NamedTuple):
     cluster: Cluster
     hosts: list[str]
     clients: Settings
+
+    @property
+    def is_on_stream_port(self) -> bool:
+        return self.clients.get("protocol") == "stream"
 
 
 def over_amqp(cluster: Cluster, clients: Settings = CLIENTS) -> Contender:
@@ -70,10 +79,12 @@ def _compare(
     for title, messages in loads.items():
         rounds = {name: partial(write_and_replay, each, messages, plan) for name, each in contenders.items()}
         both = in_turns(rounds, plan.rounds)
-        for phase in PHASES:
-            row = f"{phase}, {title}"
-            results[row] = {name: _of_phase(series, phase) for name, series in both.items()}
-            log(progress_line(row, results[row]))
+        on_port = {name: series for name, series in both.items() if contenders[name].is_on_stream_port}
+        for phase, measured in (*[(each, both) for each in PHASES], (SHARED_PHASE, on_port)):
+            if measured:
+                row = f"{phase}, {title}"
+                results[row] = {name: _of_phase(series, phase) for name, series in measured.items()}
+                log(progress_line(row, results[row]))
     return results
 
 
@@ -94,16 +105,42 @@ def write_and_replay(contender: Contender, messages: Settings, plan: Plan) -> Fi
         written = generator.run("traffic", hosts, writing | settings)
         if not 0 < written["confirmed"] == written["published"]:
             raise LoadError(f"{written['confirmed']:,.0f} of {written['published']:,.0f} were confirmed")
-        replays = [replay(hosts, settings, int(written["confirmed"]))]
-        while sum(each["seconds"] for each in replays) < min(plan.seconds, REPLAY_S_MAX):
-            replays.append(replay(hosts, settings, int(written["confirmed"])))
-        return _figures("writing", [written]) | _figures("replaying", replays)
+        replays = partial(
+            _replay_for, min(plan.seconds, REPLAY_S_MAX), hosts, count=int(written["confirmed"])
+        )
+        figures = _figures("writing", [written]) | _figures("replaying", replays(settings))
+        if contender.is_on_stream_port:
+            figures |= _figures(SHARED_PHASE, replays(settings | {"consumers": SHARED_READERS}))
+            # Last, so that what the nodes do after a write does not count.
+            before = list(map(_processor_s, cluster.pids()))
+            replays(settings)
+            used = [_processor_s(pid) - each for pid, each in zip(cluster.pids(), before, strict=True)]
+            figures["replaying_idle_percent"] = 100 - 100 * used[
+                int(clients["consume_at"]) % len(used)
+            ] / sum(used)
+        return figures
     finally:
         generator.run("teardown", cluster.hosts, declared)
 
 
+def _replay_for(seconds: float, hosts: list[str], settings: Settings, *, count: int) -> list[Figures]:
+    replays = [replay(hosts, settings, count)]
+    while sum(each["seconds"] for each in replays) < seconds:
+        replays.append(replay(hosts, settings, count))
+    return replays
+
+
+def _processor_s(pid: int) -> float:
+    """/proc counts only in steps of 10 ms."""
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)):
+        raise LoadError(f"process {pid} is gone")
+    return time.clock_gettime(clock.value)
+
+
 def replay(hosts: list[str], settings: Settings, count: int) -> Figures:
-    """A new reader reads all of it. Raises LoadError unless each message comes once and in order."""
+    """Each new reader reads all of it. Raises LoadError unless it gets each message once and in order."""
+    count *= int(settings.get("consumers", 1))
     read = generator.run(
         "traffic", hosts, settings | {"producers": 0, "count": count, "seconds": OVERTIME_S_MAX}
     )

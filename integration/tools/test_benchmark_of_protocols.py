@@ -47,7 +47,9 @@ def test_one_message_that_another_consumer_takes_fails_the_round(warren: Warren,
 def test_what_is_confirmed_on_the_stream_port_is_replayed(warren: Warren, title: str) -> None:
     messages = streams.PORT_MESSAGES[title] | {"count": COUNT, "window": 250, "prefetch": 1, "seconds": 30}
     found = streams.write_and_replay(streams.on_stream_port(warren), messages, Plan(1, 0.0, 0.0))
-    assert set(found) == {f"{phase}_{figure}" for phase in streams.PHASES for figure in streams.FIGURES}
+    phases = (*streams.PHASES, streams.SHARED_PHASE)
+    assert found.pop("replaying_idle_percent") == pytest.approx(0, abs=1e-6)  # there is no other node
+    assert set(found) == {f"{phase}_{figure}" for phase in phases for figure in ("rate", "cpu_us")}
     assert min(found.values()) > 0
 
 
