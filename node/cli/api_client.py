@@ -23,8 +23,8 @@ from node.cli.http_client import (
 )
 from node.cli.output import print_note, print_warnings
 from node.cli.waiting import send_and_wait
-from node.config.settings import ConfigError
 from node.config.textfile import SecretFile, TextError, read_secret_file
+from node.fatal_errors import ConfigError
 
 URL_VARIABLE = "WARREN_URL"
 DEFAULT_URL = "http://127.0.0.1:15672"

@@ -8,9 +8,8 @@ from pathlib import Path
 
 from node.backup import keys
 from node.cli.output import print_line, print_note, printable
-from node.config.settings import ConfigError
 from node.config.textfile import TextError, decode
-from node.storage.data_directory import describe
+from node.fatal_errors import ConfigError, describe
 from node.storage.fsync import sync_directory
 
 RECIPIENTS_VARIABLE = "WARREN_BACKUP_RECIPIENTS"

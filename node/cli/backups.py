@@ -23,7 +23,7 @@ from node.cli.backup_keys import read_identities, read_recipients, write_new_ide
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note, show_json, show_list
 from node.cli.progress_line import ProgressLine
-from node.config.settings import ConfigError
+from node.fatal_errors import ConfigError
 
 COLUMNS = {
     "ID": "id",

@@ -5,9 +5,8 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
-from node.config.settings import ConfigError
+from node.fatal_errors import ConfigError, StartupError
 from node.storage import fsync
-from node.storage.data_directory import StartupError
 
 CA_SYMLINK_NAME = "ca.pem"
 

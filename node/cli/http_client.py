@@ -13,7 +13,7 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import IO, Any, NamedTuple
 
-from node.config.settings import ConfigError
+from node.fatal_errors import ConfigError
 from node.system.tls_client import verifying_context
 
 

@@ -21,11 +21,11 @@ from node.cli.output import printable
 from node.cli.parser import Parser
 from node.cli.status import run_status
 from node.config.model import PROCESSES_MAX
-from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
+from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, setting_names
+from node.fatal_errors import ConfigError, StartupError, describe
 from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
-from node.storage.data_directory import StartupError, describe
 from node.system.platforms import platform_error
 from node.system.tls_client import without_system_cas
 

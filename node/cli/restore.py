@@ -22,7 +22,8 @@ from node.cli.backups import (
 )
 from node.cli.output import print_line
 from node.cli.progress_line import ProgressLine
-from node.config.settings import Config, ConfigError, load
+from node.config.settings import Config, load
+from node.fatal_errors import ConfigError
 from node.runtime.restore import RestoredGroup, RestoreRefused, is_restore_target, restore
 from node.storage.data_directory import has_data
 

@@ -19,6 +19,7 @@ from pydantic_settings import SettingsError
 from node.config.model import ENV_PREFIX, Config
 from node.config.sizes import parse_loose_size, parse_size
 from node.config.textfile import TextError, decode, read_secret_file
+from node.fatal_errors import ConfigError
 
 __all__ = ["ALIASES", "ENV_PREFIX", "RETIRED", "SECRETS", "Config", "ConfigError", "load", "setting_names"]
 
@@ -63,10 +64,6 @@ ALIASES = {
     "oauth_authority_file": "oauth_ca_file",
 }
 """Old name -> setting. Both names are one setting, so the usual precedence holds between their sources."""
-
-
-class ConfigError(Exception):
-    """A setting is wrong; the text is the one line that the user sees. Exit code 2."""
 
 
 def setting_names() -> list[str]:

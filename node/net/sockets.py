@@ -10,7 +10,8 @@ import termios
 from typing import Any
 
 from node.config.addresses import Address
-from node.storage.data_directory import StartupError, describe
+from node.fatal_errors import describe
+from node.storage.data_directory import StartupError
 
 logger = logging.getLogger(__name__)
 

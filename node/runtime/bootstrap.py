@@ -24,6 +24,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.version import NEWEST
 from node.config.addresses import Address
 from node.config.settings import Config
+from node.fatal_errors import describe
 from node.management.http.server import AdminServer, build
 from node.net.tls.contexts import TlsContexts
 from node.runtime.address_book import advertised_address
@@ -47,7 +48,7 @@ from node.runtime.standby.blank_node import Promoted, Standby
 from node.storage import fsync, rebuild, standby_copy
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import CRASH_FILE
-from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError, describe
+from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull, StoreError

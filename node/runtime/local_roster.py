@@ -12,8 +12,9 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Answers
 from node.config.addresses import Address
 from node.config.settings import Config
+from node.fatal_errors import describe
 from node.runtime.address_book import AddressBook, route_hint_hosts
-from node.storage.data_directory import IDENTITY_FILE, DataDirectory, StartupError, describe
+from node.storage.data_directory import IDENTITY_FILE, DataDirectory, StartupError
 from node.storage.quarantine import protect_from_deletion
 from node.storage.roster_file import ROSTER_FILE, StoredRoster, read_roster, write_roster
 

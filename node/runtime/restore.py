@@ -24,9 +24,10 @@ from node.broker.metadata.restored_links import with_links_paused
 from node.broker.metadata.sites import RETIREMENT_PREFIX, Retirement, is_site_row, read_retirement
 from node.broker.version import NEWEST
 from node.config.settings import Config
+from node.fatal_errors import describe
 from node.storage import restored_store
 from node.storage.bulk_load import load_group
-from node.storage.data_directory import StartupError, claim, describe, has_data
+from node.storage.data_directory import StartupError, claim, has_data
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
 from node.storage.standby_copy import DiskCopy

@@ -14,10 +14,11 @@ from cluster.membership.bootstrap import BootstrapRecord
 from cluster.membership.placement import first_roster
 from cluster.roster import Profile
 from node.config.settings import Config
+from node.fatal_errors import describe
 from node.runtime.restore import is_restore_target
 from node.storage import restored_store
 from node.storage.cluster_records import ClusterRecords
-from node.storage.data_directory import DataDirectory, StartupError, describe
+from node.storage.data_directory import DataDirectory, StartupError
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
 from node.storage.roster_file import StoredRoster, write_roster

@@ -17,6 +17,8 @@ from typing import Self
 
 from cluster.roster import Formation
 from node.config.settings import Config
+from node.fatal_errors import StartupError as StartupError  # noqa: PLC0414 - part of this module
+from node.fatal_errors import describe
 from node.storage import checked_json, fsync
 
 logger = logging.getLogger(__name__)
@@ -29,10 +31,6 @@ STANDBY_COPY = "standby.copy"
 NO_SPACE_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 LOCK_ATTEMPTS_MAX = 200
 LOCK_RETRY_S = 0.01
-
-
-class StartupError(Exception):
-    """The node cannot start; the text is the one line that the user sees. Exit code 1."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -293,16 +291,3 @@ def write_file(file: Path, text: str, *, mode: int = 0o666) -> None:
     """
     if not file.is_file() or file.read_bytes() != text.encode():
         fsync.write(file, text.encode(), mode=mode)
-
-
-def describe(error: OSError) -> str:
-    """The error in a user's words."""
-    words = {
-        errno.EADDRINUSE: "the port is in use",
-        errno.EADDRNOTAVAIL: "this machine has no such address",
-        errno.ENOSPC: "no space left on the disk",
-        errno.EDQUOT: "the disk quota is used up",
-        errno.EACCES: "permission denied",
-        errno.EROFS: "the file system is read-only",
-    }
-    return words.get(error.errno or 0) or error.strerror or str(error)

@@ -11,8 +11,9 @@ from dataclasses import asdict, dataclass, fields, replace
 from itertools import count
 from pathlib import Path
 
+from node.fatal_errors import describe
 from node.storage import checked_json, fsync
-from node.storage.data_directory import IDENTITY_FILE, StartupError, describe, lock_directory, write_file
+from node.storage.data_directory import IDENTITY_FILE, StartupError, lock_directory, write_file
 from node.storage.roster_file import ROSTER_FILE
 
 logger = logging.getLogger(__name__)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from node.backup.errors import BackupError
 from node.backup.targets.target import StoredFile
+from node.fatal_errors import describe
 from node.storage import fsync
-from node.storage.data_directory import describe
 
 LOCK = "lock"
 UNFINISHED_FILE = ".unfinished"

@@ -6,7 +6,7 @@ from typing import Any
 from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.moves import describe_move
 from node.cli.output import print_note
-from node.storage.data_directory import StartupError
+from node.fatal_errors import StartupError
 
 REPORT_S = 3.0
 

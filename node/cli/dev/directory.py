@@ -15,7 +15,8 @@ from typing import Any, Self
 from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
 from node.cli.dev.optional_ports import OPTIONAL_PORTS, OPTIONAL_SETTINGS
-from node.config.settings import Config, ConfigError
+from node.config.settings import Config
+from node.fatal_errors import ConfigError
 from node.net.tls.ca import CertificateAuthority
 from node.storage import fsync
 from node.storage.data_directory import write_file

@@ -20,8 +20,8 @@ from node.cli.dev.child import (
 from node.cli.dev.deadline import ProgressDeadline
 from node.cli.dev.directory import DevDirectory
 from node.cli.dev.welcome import role_lines, serve_line, welcome, welcome_without_service
-from node.config.settings import ConfigError
-from node.storage.data_directory import StartupError, is_running
+from node.fatal_errors import ConfigError, StartupError
+from node.storage.data_directory import is_running
 
 STOP_TIMEOUT_S = 15.0
 FIRST_COPY_WAIT_S = 5.0

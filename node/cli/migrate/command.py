@@ -16,7 +16,7 @@ from node.cli.migrate.decisions import SkipForcePatterns
 from node.cli.migrate.migration import Migration, Options
 from node.cli.migrate.reading import listener_port
 from node.cli.output import print_note
-from node.config.settings import ConfigError
+from node.fatal_errors import ConfigError
 from node.links.uri import Uri, parse_uri
 
 PASSWORD_VARIABLE: Final = "WARREN_FROM_PASSWORD"  # noqa: S105  # its name

@@ -5,8 +5,8 @@ import signal
 from node.cli.http_client import RequestError
 from node.cli.rabbitmq_tools import admin, ctl, plugins
 from node.cli.rabbitmq_tools.api import EXIT_BAD_DATA, EXIT_UNAVAILABLE, Failure, warn
-from node.config.settings import ConfigError
 from node.config.textfile import TextError
+from node.fatal_errors import ConfigError
 
 TOOLS = {"rabbitmqctl": ctl.run, "rabbitmqadmin": admin.run, "rabbitmq-plugins": plugins.run}
 

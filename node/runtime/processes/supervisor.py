@@ -17,13 +17,14 @@ from types import FrameType
 from cluster.roster import LeaveReason
 from node.config.addresses import Address, Member
 from node.config.settings import Config
+from node.fatal_errors import describe
 from node.net.sockets import listen
 from node.runtime.processes.channel import Report, Reports, receive, send
 from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
 from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.protocols import configured_ports
-from node.storage.data_directory import StartupError, claim, describe
+from node.storage.data_directory import StartupError, claim
 from node.storage.roster_file import read_roster
 from node.storage.site_record import finish_leaving, is_leaving
 from node.system import logs
