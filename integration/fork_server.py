@@ -183,10 +183,12 @@ def _report(pid: int, reports: int) -> None:
 
 if __name__ == "__main__":
     import node.app
-    import node.cli.commands.registry
     import node.cli.main
     import node.protocols.amqp10.session.session
     from node.__main__ import main
+    from node.cli.commands.registry import load_commands
+
+    load_commands(())
 
     sys.argv[0] = node.__main__.__file__
     gc.freeze()

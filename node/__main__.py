@@ -19,8 +19,10 @@ def main() -> int:
 
         return run_tool(sys.argv[1], sys.argv[2:])
     gc.disable()  # imports make many objects and no garbage
-    from node.cli.main import main as run  # noqa: PLC0415 - only after the check
+    from node.cli.commands.registry import load_commands  # noqa: PLC0415 - only after the check
+    from node.cli.main import main as run  # noqa: PLC0415
 
+    load_commands(sys.argv[1:])
     gc.freeze()
     gc.enable()
     return run()

@@ -121,7 +121,7 @@ def one_parser() -> Iterator[None]:
     """Building the parser is nine tenths of the cost of a command that runs in this process."""
     parser = main._parser()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(main, "_parser", lambda **_: parser)
+        patch.setattr(main, "_parser", lambda _words: parser)
         yield
 
 

@@ -5,13 +5,15 @@ from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 
+from node.cli.arguments import Commands
 from node.fatal_errors import ConfigError, StartupError
 from node.storage import fsync
 
 CA_SYMLINK_NAME = "ca.pem"
 
 
-def add_certs(parser: argparse.ArgumentParser) -> None:
+def add_certs(commands: Commands) -> None:
+    parser = commands.add_parser("certs", help="create certificates for TLS", allow_abbrev=False)
     parser.description = (
         "Create a CA, unless the directory has one, and a certificate signed by it. "
         "Example: warren certs n1 --hosts n1.example.com,10.0.0.1"

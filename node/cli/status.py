@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import cast
 
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
+from node.cli.arguments import Commands
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.output import Item, printable, table
@@ -22,6 +23,17 @@ AGE_SHOWN_S_MIN = 10
 QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "letters", "consumers")
 
 Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
+
+
+def add_status(commands: Commands) -> None:
+    parser = commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
+    parser.description = "Show the cluster as one node sees it."
+    parser.add_argument(
+        "--url", "--http", metavar="URL",
+        help="any node, as http://user:password@host:port (default: WARREN_URL, then this machine)",
+    )  # fmt: skip
+    parser.add_argument("--json", action="store_true", help="print JSON")
+    parser.set_defaults(run=lambda options: run_status(options.url, as_json=options.json))
 
 
 def run_status(url: str | None, *, as_json: bool) -> int:

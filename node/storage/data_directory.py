@@ -20,6 +20,7 @@ from node.config.settings import Config
 from node.fatal_errors import StartupError as StartupError  # noqa: PLC0414 - part of this module
 from node.fatal_errors import describe
 from node.storage import checked_json, fsync
+from node.storage.pid_file import PID_FILE, read_pid
 
 logger = logging.getLogger(__name__)
 
@@ -115,7 +116,7 @@ class DataDirectory:
     def close(self) -> None:
         """Release the lock and remove the pid file."""
         if self.lock is not None:
-            (self.path / "warren.pid").unlink(missing_ok=True)
+            (self.path / PID_FILE).unlink(missing_ok=True)
             os.close(self.lock)
 
 
@@ -151,11 +152,11 @@ def open_claimed(config: Config) -> DataDirectory:
 def write_pid(path: Path, *, is_needed: bool) -> None:
     """Write `warren.pid`. Unless it is needed, a full disk leaves the directory without one. Raises OSError."""
     try:
-        write_file(path / "warren.pid", f"{os.getpid()}\n")
+        write_file(path / PID_FILE, f"{os.getpid()}\n")
     except OSError as error:
         if is_needed or error.errno not in NO_SPACE_ERRNOS:
             raise
-        (path / "warren.pid").unlink(missing_ok=True)  # it names a process that has ended
+        (path / PID_FILE).unlink(missing_ok=True)  # it names a process that has ended
 
 
 def lock_directory(path: Path) -> int:
@@ -259,12 +260,6 @@ def stored_cluster_id(path: Path) -> str:
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
         return _read_identity(path / IDENTITY_FILE).cluster_id
     return ""
-
-
-def read_pid(path: Path) -> int | None:
-    with contextlib.suppress(OSError, ValueError):
-        return int((path / "warren.pid").read_text())
-    return None
 
 
 def is_running(path: Path) -> bool:

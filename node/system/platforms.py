@@ -3,6 +3,7 @@
 import sys
 
 from node import __version__
+from node.fatal_errors import StartupError
 
 _NAMES = {"darwin": "macOS", "win32": "Windows"}
 
@@ -16,3 +17,8 @@ def platform_error() -> str | None:
         f"a node needs Linux; on {_NAMES.get(system, system)}, use the container: "
         f"docker run -p 5672:5672 -p 15672:15672 warren:{__version__} (see docs/operations/containers.md)"
     )
+
+
+def require_linux() -> None:
+    if error := platform_error():
+        raise StartupError(error)

@@ -11,7 +11,8 @@ from cluster.roster import Formation
 from node.config.addresses import Address
 from node.config.settings import Config, load
 from node.net.sockets import listen
-from node.storage.data_directory import StartupError, claim, is_running, read_pid, stored_cluster_id
+from node.storage.data_directory import StartupError, claim, is_running, stored_cluster_id
+from node.storage.pid_file import read_pid
 
 FORMATION = Formation(("n1",), 16, 3)
 

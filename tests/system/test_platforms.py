@@ -50,7 +50,7 @@ def test_node_says_to_use_the_container(system: str, name: str, missing: list[st
 
 
 def test_commands_that_call_a_node_need_no_library_of_linux() -> None:
-    done = run_on("darwin", LINUX_ONLY, "queues", "--help")
+    done = run_on("darwin", LINUX_ONLY, "--help")  # it loads every command
     assert (done.returncode, done.stderr) == (0, "")
 
 

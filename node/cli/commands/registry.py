@@ -1,58 +1,52 @@
-"""All commands that use a node's HTTP API, in the order in which `warren --help` lists them."""
+"""The table of all commands. It names their modules without importing them, so a command loads only its own."""
 
-import argparse
+from collections.abc import Callable, Sequence
+from pkgutil import resolve_name
+from typing import Final
 
 from node.cli.arguments import Commands
-from node.cli.commands.audit import add_audit
-from node.cli.commands.backup import add_backup, add_keygen
-from node.cli.commands.bench import add_bench
-from node.cli.commands.browse import add_browse
-from node.cli.commands.completion import add_completion
-from node.cli.commands.connections import add_connections
-from node.cli.commands.definitions import add_definitions
-from node.cli.commands.disks import add_disks
-from node.cli.commands.exchanges import add_bindings, add_exchanges
-from node.cli.commands.limits import add_limits
-from node.cli.commands.links import add_links
-from node.cli.commands.logs import add_logs
-from node.cli.commands.members import add_members
-from node.cli.commands.message_ops import add_message_ops
-from node.cli.commands.messages import add_messages
-from node.cli.commands.mqtt import add_mqtt
-from node.cli.commands.permissions import add_permissions
-from node.cli.commands.policies import add_policies
-from node.cli.commands.queues import add_queues
-from node.cli.commands.recover import add_recover
-from node.cli.commands.replay import add_replay
-from node.cli.commands.standby import add_standby
-from node.cli.commands.streams import add_streams
-from node.cli.commands.top import add_top
-from node.cli.commands.trace import add_trace
-from node.cli.commands.users import add_users
-from node.cli.commands.vhosts import add_vhosts
-from node.cli.migrate.command import add_migrate
 
-COMMANDS = (
-    *(add_members, add_disks, add_queues, add_streams, add_exchanges, add_bindings),
-    *(add_messages, add_browse, add_trace, add_message_ops, add_replay),
-    *(add_connections, add_mqtt, add_top, add_users, add_permissions, add_vhosts, add_limits, add_policies),
-    *(
-        add_links,
-        add_definitions,
-        add_migrate,
-        add_backup,
-        add_keygen,
-        add_standby,
-        add_recover,
-        add_logs,
-        add_audit,
-        add_bench,
-        add_completion,
-    ),
-)
+COMMANDS: Final = {
+    "node.cli.dev.options:add_dev": ("dev",),
+    "node.cli.serve:add_serve": ("serve",),
+    "node.cli.serve:add_restore": ("restore",),
+    "node.cli.status:add_status": ("status",),
+    "node.cli.certs:add_certs": ("certs",),
+    "node.cli.commands.members:add_members": ("nodes", "drain", "undrain", "replicas"),
+    "node.cli.commands.disks:add_disks": ("disks",),
+    "node.cli.commands.queues:add_queues": ("queues", "purge"),
+    "node.cli.commands.streams:add_streams": ("streams",),
+    "node.cli.commands.exchanges:add_exchanges": ("exchanges",),
+    "node.cli.commands.exchanges:add_bindings": ("bindings",),
+    "node.cli.commands.messages:add_messages": ("publish", "get", "consume"),
+    "node.cli.commands.browse:add_browse": ("browse",),
+    "node.cli.commands.trace:add_trace": ("trace",),
+    "node.cli.commands.message_ops:add_message_ops": ("remove", "move", "redrive", "reschedule"),
+    "node.cli.commands.replay:add_replay": ("replay",),
+    "node.cli.commands.connections:add_connections": ("connections", "channels", "consumers"),
+    "node.cli.commands.mqtt:add_mqtt": ("mqtt",),
+    "node.cli.commands.top:add_top": ("top",),
+    "node.cli.commands.users:add_users": ("users",),
+    "node.cli.commands.permissions:add_permissions": ("permissions", "topic-permissions"),
+    "node.cli.commands.vhosts:add_vhosts": ("vhosts",),
+    "node.cli.commands.limits:add_limits": ("limits",),
+    "node.cli.commands.policies:add_policies": ("policies",),
+    "node.cli.commands.links:add_links": ("links",),
+    "node.cli.commands.definitions:add_definitions": ("definitions",),
+    "node.cli.migrate.command:add_migrate": ("migrate",),
+    "node.cli.commands.backup:add_backup": ("backup",),
+    "node.cli.commands.backup:add_keygen": ("keygen",),
+    "node.cli.commands.standby:add_standby": ("standby",),
+    "node.cli.commands.recover:add_recover": ("recover",),
+    "node.cli.commands.logs:add_logs": ("logs",),
+    "node.cli.commands.audit:add_audit": ("audit",),
+    "node.cli.commands.bench:add_bench": ("bench",),
+    "node.cli.commands.completion:add_completion": ("completion",),
+}
+"""Each function that adds commands to the parser, with their words, in the order of `warren --help`."""
 
 
-def add_commands(parser: argparse.ArgumentParser, commands: Commands) -> None:
-    for add in COMMANDS:
-        add(commands)
-    parser.set_defaults(url=None, vhost=None, json=False, columns=None, dry_run=False)
+def load_commands(words: Sequence[str]) -> list[Callable[[Commands], None]]:
+    """The function that adds the command of this line. Without one, help, suggestions and completion need them all."""
+    chosen = [name for name, own in COMMANDS.items() if words and words[0] in own]
+    return [resolve_name(name) for name in chosen or COMMANDS]

@@ -15,7 +15,7 @@ from node.cli.status import fetch
 from node.config.settings import Config, load
 from node.runtime.processes.child import die_with_parent
 from node.storage import fsync
-from node.storage.data_directory import read_pid
+from node.storage.pid_file import read_pid
 
 READY_S_MAX = 60.0
 POLL_S = 0.05

@@ -11,7 +11,8 @@ from node.cli.dev.directory import HOST, DevDirectory, Ports
 from node.cli.dev.supervisor import Supervisor
 from node.cli.dev.welcome import amqp_url
 from node.fatal_errors import ConfigError, StartupError, describe
-from node.storage.data_directory import is_running, lock_directory, read_pid, write_file, write_pid
+from node.storage.data_directory import is_running, lock_directory, write_file, write_pid
+from node.storage.pid_file import read_pid
 
 NODES_DEFAULT = 3
 EARLIER_RELEASE_ERROR = "--add: the cluster runs an earlier release: start `warren dev` again with this one"

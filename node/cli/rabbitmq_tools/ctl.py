@@ -25,7 +25,7 @@ from node.cli.rabbitmq_tools.api import (
 )
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
-from node.storage.data_directory import read_pid
+from node.storage.pid_file import read_pid
 
 SHORT_OPTIONS = {
     "-p": "vhost",

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from node.config.erlang_terms import Term, format_term, parse_term
-from node.config.settings import ConfigError
+from node.fatal_errors import ConfigError
 
 
 class ConfEntry(NamedTuple):
