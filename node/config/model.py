@@ -10,8 +10,16 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, Field, PrivateAttr, ValidationInfo, field_validator, model_validator
-from pydantic_settings import BaseSettings, NoDecode, PydanticBaseSettingsSource, SettingsConfigDict
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    ConfigDict,
+    Field,
+    PrivateAttr,
+    ValidationInfo,
+    field_validator,
+    model_validator,
+)
 
 from cluster.timeouts import ELECTION_TIMEOUT_MS, SESSION_GRACE_MS, SESSION_GRACE_MS_MIN
 from node.config.addresses import (
@@ -58,27 +66,25 @@ def _parse_table(value: object) -> object:
         raise ValueError('must be a JSON object, such as {"name": "value"}') from None
 
 
-AddressField = Annotated[Address, NoDecode, BeforeValidator(parse_address)]
-OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_parse_optional_address)]
-AddressesField = Annotated[tuple[Address, ...], NoDecode, BeforeValidator(parse_addresses)]
+AddressField = Annotated[Address, BeforeValidator(parse_address)]
+OptionalAddressField = Annotated[Address | None, BeforeValidator(_parse_optional_address)]
+AddressesField = Annotated[tuple[Address, ...], BeforeValidator(parse_addresses)]
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
-PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
-NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split_commas)]
-NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
-OriginsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_origins)]
-LinkTargetsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_link_targets)]
-PrimaryUrlsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_primary_urls)]
-AuthBackendsField = Annotated[tuple[BackendPair, ...], NoDecode, BeforeValidator(parse_backend_chain)]
-TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
+PeersField = Annotated[tuple[Member, ...], BeforeValidator(parse_peers)]
+NamesField = Annotated[tuple[str, ...], BeforeValidator(_split_commas)]
+NetworksField = Annotated[tuple[Network, ...], BeforeValidator(parse_networks)]
+OriginsField = Annotated[tuple[str, ...], BeforeValidator(parse_origins)]
+LinkTargetsField = Annotated[tuple[str, ...], BeforeValidator(parse_link_targets)]
+PrimaryUrlsField = Annotated[tuple[str, ...], BeforeValidator(parse_primary_urls)]
+AuthBackendsField = Annotated[tuple[BackendPair, ...], BeforeValidator(parse_backend_chain)]
+TableField = Annotated[dict[str, str], BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
 
-class Config(BaseSettings):
+class Config(BaseModel):
     """Every setting of a node. The descriptions are the help texts of the flags."""
 
-    model_config = SettingsConfigDict(
-        env_prefix=ENV_PREFIX, extra="forbid", frozen=True, validate_default=True
-    )
+    model_config = ConfigDict(extra="forbid", frozen=True, validate_default=True)
 
     name: str = Field("n1", description="name of this node; no other node may have it")
     former_name: str = Field(
@@ -905,15 +911,3 @@ class Config(BaseSettings):
     def may_bootstrap(self) -> bool:
         """Whether this node may be a founder of a new cluster. With seeds it must be named in `peers` for that."""
         return not self.seeds or any(peer.name == self.name for peer in self.peers)
-
-    @classmethod
-    def settings_customise_sources(
-        cls,
-        settings_cls: type[BaseSettings],  # noqa: ARG003  # the base class names it
-        init_settings: PydanticBaseSettingsSource,
-        env_settings: PydanticBaseSettingsSource,
-        dotenv_settings: PydanticBaseSettingsSource,  # noqa: ARG003  # the base class names it
-        file_secret_settings: PydanticBaseSettingsSource,  # noqa: ARG003  # the base class names it
-    ) -> tuple[PydanticBaseSettingsSource, ...]:
-        """Read variables only: `load` merges file and flags itself, so that it can name the one at fault."""
-        return env_settings, init_settings

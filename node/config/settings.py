@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import TypeVar
 
 from pydantic import ValidationError
-from pydantic_settings import SettingsError
 
 from node.config.model import ENV_PREFIX, Config
 from node.config.sizes import parse_loose_size, parse_size
@@ -115,17 +114,22 @@ def _build(
     from_file = _resolve_secret_files(_without_retired(from_file), in_file, former)
     flags = _resolve_secret_files(_without_retired(flags), _flag_name, former)
     overrides = _secrets_of_variables(former) | _aliases_of_variables() | _resolve_aliases(flags, _flag_name)
-    values = _resolve_aliases(from_file, in_file) | overrides
-    # pydantic lets the environment win over its arguments, so the overridden variables are hidden from it.
-    hidden = {key: os.environ.pop(key) for key in map(_variable_name, overrides) if key in os.environ}
     try:
-        return Config(**values)  # type: ignore[arg-type]  # texts; pydantic converts them
+        return Config.model_validate(_resolve_aliases(from_file, in_file) | _read_variables() | overrides)
     except ValidationError as error:
         raise ConfigError(_format_error(error, file, from_file, flags)) from None
-    except SettingsError as error:
-        raise ConfigError(str(error)) from None
-    finally:
-        os.environ.update(hidden)
+
+
+def _read_variables() -> dict[str, str]:
+    """The settings that variables set under their present names."""
+    environment = _environment()
+    names = [name for name in Config.model_fields if _variable_name(name) in environment]
+    return {name: environment[_variable_name(name)] for name in names}
+
+
+def _environment() -> dict[str, str]:
+    """The case of a variable's name is ignored."""
+    return {key.upper(): value for key, value in os.environ.items()}
 
 
 def _variable_name(name: str) -> str:
@@ -164,8 +168,8 @@ def _resolve_aliases(given: Mapping[str, _Value], spell: Callable[[str], str]) -
 
 
 def _aliases_of_variables() -> dict[str, str]:
-    """The settings that a variable sets under an old name. Case is ignored, as pydantic does for the others."""
-    environment = {key.upper(): value for key, value in os.environ.items()}
+    """The settings that a variable sets under an old name."""
+    environment = _environment()
     names = [each for pair in ALIASES.items() if _variable_name(pair[0]) in environment for each in pair]
     return _resolve_aliases(
         {name: environment.get(_variable_name(name), "") for name in names}, _variable_name
@@ -231,7 +235,7 @@ def _resolve_secret_files(
 
 
 def _secrets_of_variables(former: _FormerSecretValues) -> dict[str, str]:
-    """The secrets that variables name a file for; the other variables are read by pydantic."""
+    """The secrets that variables name a file for."""
     names = [name for name in SECRETS if os.environ.get(_variable_name(name + _FILE))]
     given = {
         each: os.environ.get(_variable_name(each), "") for name in names for each in (name, name + _FILE)

@@ -54,6 +54,15 @@ def test_flag_goes_before_variable_and_variable_before_file(
     assert (config.shards, config.replicas, config.heartbeat_s, config.http.port) == (1, 2, 3, 1)
 
 
+def test_variable_in_lower_case_has_the_same_precedence(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("warren_replicas", "2")
+    monkeypatch.setenv("warren_heartbeat_s", "2")
+    config = load(write(tmp_path, "replicas = 1"), {"heartbeat_s": "3"})
+    assert (config.replicas, config.heartbeat_s) == (2, 3)
+
+
 @pytest.mark.parametrize(
     "text", ['peers = "b=h:2,a=h:1"', 'peers = ["b=h:2", "a=h:1"]', 'peers = { b = "h:2", a = "h:1" }']
 )

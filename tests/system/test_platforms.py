@@ -27,7 +27,7 @@ LINUX_ONLY = [
 def run_on(system: str, missing: list[str], *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run `warren` as on another system. The libraries are imported before, because they ask for the system too."""
     program = (
-        "import sys, urllib.request, pydantic_settings;"
+        "import sys, urllib.request, pydantic.main;"
         f"sys.platform = {system!r}; sys.modules.update(dict.fromkeys({missing!r}));"
         "from node.__main__ import main; sys.exit(main())"
     )

@@ -12,7 +12,7 @@ from node.cli.dev.supervisor import Supervisor
 from node.cli.dev.welcome import amqp_url
 from node.fatal_errors import ConfigError, StartupError, describe
 from node.storage.data_directory import is_running, lock_directory, write_file, write_pid
-from node.storage.pid_file import read_pid
+from node.storage.pid_file import PID_FILE, read_pid
 
 NODES_DEFAULT = 3
 EARLIER_RELEASE_ERROR = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
@@ -44,7 +44,7 @@ def run_dev(
             )
         return Supervisor(directory, [Child.load(directory.config_file(name)) for name in members]).run()
     finally:
-        (data / "warren.pid").unlink(missing_ok=True)
+        (data / PID_FILE).unlink(missing_ok=True)
         os.close(lock)
 
 
