@@ -12,18 +12,20 @@ import logging
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from node.auth.backend_chain import BackendChain, LocalBackends
 from node.auth.client_address import network_of
 from node.auth.fair_queue import FairQueue, weight_of
 from node.auth.login_throttle import WAIT_S_MAX, LoginThrottle
-from node.auth.oauth.tokens import TokenVerifier
 from node.auth.password_checks import PasswordChecks
 from node.auth.remote.backend import Login
 from node.broker.metadata.machine import MetadataMachine
 from node.session.access.token_scopes import Identity, TryLater, is_token
 from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
+
+if TYPE_CHECKING:
+    from node.auth.oauth.tokens import TokenVerifier
 
 logger = logging.getLogger(__name__)
 
@@ -46,7 +48,7 @@ class Authenticator:
     def __init__(
         self,
         metadata: Callable[[], MetadataMachine],
-        tokens: TokenVerifier | None = None,
+        tokens: "TokenVerifier | None" = None,
         chain: BackendChain | None = None,
     ) -> None:
         self._chain = chain
@@ -153,7 +155,7 @@ class Authenticator:
         return None if record is None else record.tags
 
     def _check_token(
-        self, tokens: TokenVerifier, token: str, login: Login, is_wanted: Callable[[], bool]
+        self, tokens: "TokenVerifier", token: str, login: Login, is_wanted: Callable[[], bool]
     ) -> "asyncio.Future[Answer | None]":
         work, weight = partial(tokens.check, token, login.user), weight_of(login.user, token)
         return self._token_queue.submit(network_of(login.address), work, is_wanted, weight)

@@ -6,11 +6,11 @@ All of it comes first, so that a node that cannot serve fails with one line and 
 import logging
 import socket
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from cluster.roster import node_name_of
 from node.auth.backend_chain import BackendChain, make_chain
-from node.auth.oauth.keys import KeysError
-from node.auth.oauth.tokens import TokenVerifier, make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
 from node.config.settings import Config, ConfigError
 from node.net.sockets import listen
 from node.net.tls.certificates import CertificateError
@@ -25,6 +25,9 @@ from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
 from node.system.memory import set_stack_size, tune_malloc
 
+if TYPE_CHECKING:
+    from node.auth.oauth.tokens import TokenVerifier
+
 logger = logging.getLogger(__name__)
 
 
@@ -36,7 +39,7 @@ class Resources:
     https: list[socket.socket]
     metrics: list[socket.socket]
     tls: TlsContexts
-    tokens: TokenVerifier | None
+    tokens: "TokenVerifier | None"
     chain: BackendChain | None
     definitions: DefinitionsFile | None
     levels: logs.Levels
@@ -64,10 +67,10 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
     try:
-        tls, tokens = TlsContexts(config), make_token_verifier(config)
-    except (CertificateError, KeysError) as error:
+        tls = TlsContexts(config)
+    except CertificateError as error:
         raise ConfigError(str(error)) from error
-    chain = make_chain(config)
+    tokens, chain = make_token_verifier(config), make_chain(config)
     clients = bind_ports(config) if not is_supervised else {}
     http = listen(config.http, "http") if is_first else []
     https = listen(config.https, "https") if config.https and is_first else []

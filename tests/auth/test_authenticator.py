@@ -9,7 +9,8 @@ import pytest
 
 from node.auth.authenticator import Authenticator
 from node.auth.login_throttle import BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX
-from node.auth.oauth.tokens import TokenVerifier, make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
+from node.auth.oauth.tokens import TokenVerifier
 from node.auth.password_checks import THREADS_MAX
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import hash_password

@@ -11,7 +11,7 @@ import pytest
 from node.auth import fair_queue, password_checks
 from node.auth.authenticator import ANSWERS_PER_TURN_MAX, TOO_BUSY_ANSWER, Authenticator
 from node.auth.login_throttle import BUCKETS_MAX, BURST_COUNT, WAIT_S_MAX, LoginThrottle
-from node.auth.oauth.tokens import make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
 from node.config.settings import load

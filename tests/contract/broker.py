@@ -13,7 +13,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import make_chain
-from node.auth.oauth.tokens import make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
 from node.broker.metadata.records import QueueRecord, Scope

@@ -13,8 +13,8 @@ from jwt.utils import base64url_decode
 from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import KeyRing
 from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile, discovery_url
-from node.auth.oauth.keys import ALGORITHMS, Key
-from node.config.settings import Config
+from node.auth.oauth.keys import ALGORITHMS, Key, KeysError
+from node.config.settings import Config, ConfigError
 from node.session.access.token_scopes import Identity, TryLater, read_scopes
 
 logger = logging.getLogger(__name__)
@@ -34,11 +34,9 @@ WARNING_PERIOD_S: Final = 600.0
 _JWT_DECODE_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
 
 
-def make_token_verifier(config: Config) -> "TokenVerifier | None":
-    """None: OAuth 2 is not configured. Raises KeysError."""
+def configured_verifier(config: Config) -> "TokenVerifier":
+    """Raises ConfigError."""
     audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
-    if not audience:
-        return None
     if unknown := [name for name in config.oauth_algorithms if name not in ALGORITHMS]:
         logger.warning(
             "oauth_algorithms: tokens with %s are refused; possible are %s", unknown, ", ".join(ALGORITHMS)
@@ -61,7 +59,10 @@ def _make_rings(config: Config) -> list[KeyRing]:
     rings = []
     if config.oauth_keys_file is not None:
         source = KeyFile(config.oauth_keys_file)
-        rings.append(KeyRing(source, source.read()))
+        try:
+            rings.append(KeyRing(source, source.read()))
+        except KeysError as error:
+            raise ConfigError(str(error)) from error
     if config.oauth_keys_url:
         rings.append(KeyRing(JwksUrl(config.oauth_keys_url, config.oauth_ca_file)))
     elif config.oauth_issuer:

@@ -15,7 +15,7 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import BackendChain
-from node.auth.oauth.tokens import make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
 from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import Config

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from node.auth.oauth.tokens import make_token_verifier
+from node.auth.oauth.setup import make_token_verifier
 from node.config.settings import Config
 from node.session.access.token_scopes import Identity
 from tests.auth.oauth.signer import AUDIENCE

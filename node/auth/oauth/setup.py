@@ -1,0 +1,17 @@
+"""Switches OAuth 2 on. Only then does a node load the rest of this package, and its libraries."""
+
+from typing import TYPE_CHECKING
+
+from node.config.settings import Config
+
+if TYPE_CHECKING:
+    from node.auth.oauth.tokens import TokenVerifier
+
+
+def make_token_verifier(config: Config) -> "TokenVerifier | None":
+    """None: OAuth 2 is not configured. Raises ConfigError."""
+    if not config.oauth_resource_server_id:
+        return None
+    from node.auth.oauth.tokens import configured_verifier  # noqa: PLC0415
+
+    return configured_verifier(config)
