@@ -81,7 +81,7 @@ LOGGERS = {
         "node.storage.data_directory",
         "node.system.file_descriptors",
     ],
-    "tls": ["node.net.tls.contexts"],
+    "tls": ["node.net.tls.contexts", "node.net.tls.watched_files"],
 }
 """Every module that logs, by area."""
 

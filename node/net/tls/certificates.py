@@ -1,19 +1,11 @@
-"""Loads a node's certificate files into an SSL context, and detects changes and upcoming expiry."""
+"""Loads a node's certificate files into an SSL context, and detects their changes."""
 
-import datetime as dt
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
 
-from cryptography import x509
-
 from node.config.pem import as_memory_file, read_pem
 from node.config.textfile import TextError
-
-WARN_DAYS = 14
-"""The alarm begins so long before a certificate expires, but not before two thirds of its time are over."""
-X509_ERRORS = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
-"""What `cryptography` raises for a certificate that breaks the rules of X.509, although OpenSSL accepts it."""
 
 
 class CertificateError(Exception):
@@ -99,7 +91,7 @@ def make_context(
     return context
 
 
-def _read(path: Path) -> bytes:
+def read_file(path: Path) -> bytes:
     try:
         return read_pem(path)
     except TextError as error:
@@ -117,39 +109,4 @@ def _reason(error: Exception) -> str:
 
 def read_files(files: CertificateFiles) -> tuple[bytes, bytes, bytes]:
     """The contents of certificate, key and CA. Raises CertificateError."""
-    return _read(files.certificate), _read(files.key), _read(files.ca) if files.ca else b""
-
-
-def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certificate]]:
-    """The certificates that an operator has to renew first, one of each file. Raises CertificateError.
-
-    Every certificate of the node's chain is needed. Of the client CAs, the one that is valid for longest is enough:
-    an old one stays in the file until all clients are renewed.
-    """
-    certificates = [(files.certificate, min(_read_certificates(files.certificate), key=_expiry_of))]
-    if files.ca is not None:
-        certificates.append((files.ca, max(_read_certificates(files.ca), key=_expiry_of)))
-    return certificates
-
-
-def _read_certificates(path: Path) -> list[x509.Certificate]:
-    try:
-        return x509.load_pem_x509_certificates(_read(path))
-    except ValueError:
-        raise CertificateError(f"{path} is not a certificate in PEM") from None
-
-
-def _expiry_of(certificate: x509.Certificate) -> dt.datetime:
-    return certificate.not_valid_after_utc
-
-
-def expiry_warning(certificate: x509.Certificate, now: dt.datetime) -> str | None:
-    """The alarm text for a certificate, without its subject; None while it is valid for long enough."""
-    begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    if now >= end:
-        return f"has expired on {end:%Y-%m-%d %H:%M} UTC: replace it"
-    if now < begin:
-        return f"is not valid before {begin:%Y-%m-%d %H:%M} UTC"
-    if end - now < min(dt.timedelta(days=WARN_DAYS), (end - begin) / 3):
-        return f"expires on {end:%Y-%m-%d %H:%M} UTC: replace it before"
-    return None
+    return read_file(files.certificate), read_file(files.key), read_file(files.ca) if files.ca else b""

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.x509.oid import ExtendedKeyUsageOID, PublicKeyAlgorithmOID, SignatureAlgorithmOID
 
-from node.net.tls.certificates import X509_ERRORS
+from node.net.tls.parsing import X509_ERRORS
 
 _NODE_KEY_TYPES: Final = ("RSA", "P-256", "P-384")
 _CA_KEY_TYPES: Final = (*_NODE_KEY_TYPES, "P-224", "P-521", "Ed25519")

@@ -12,7 +12,7 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from node.net.tls.certificates import X509_ERRORS
+from node.net.tls.parsing import X509_ERRORS
 
 _ATTRIBUTES: Final = {
     NameOID.COMMON_NAME: "CN",

@@ -79,11 +79,13 @@ class LivePlugins:
         return notes
 
     def _load(self) -> Config:
-        """On the event loop, the import of a protocol would hold up peers and clients."""
+        """On the event loop, the import of a protocol or of TLS would hold up peers and clients."""
         fresh = self._reload_config()
         for protocol, plugins in PLUGINS_BY_PROTOCOL.items():
             if fresh.plugins.intersection(plugins):
                 import_module(f"node.protocols.{protocol}.session.session")
+        if fresh.tls_certificate_file is not None:
+            import_module("node.net.tls.watched_files")
         return fresh
 
 

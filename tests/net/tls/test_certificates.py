@@ -14,13 +14,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from node.cli.main import main
 from node.net.tls.ca import CertificateAuthority
-from node.net.tls.certificates import (
-    CertificateError,
-    CertificateFiles,
-    TlsPolicy,
-    expiry_warning,
-    make_context,
-)
+from node.net.tls.certificates import CertificateError, CertificateFiles, TlsPolicy, make_context
+from node.net.tls.parsing import expiry_warning
 from node.net.tls.user_names import NameRule, certified_user
 
 DAY = dt.timedelta(days=1)
