@@ -41,7 +41,6 @@ Without the page, `warren status` and `warren top` show the cluster, and /api/op
 
 class File(NamedTuple):
     content: bytes
-    gzipped: bytes
     kind: str
     etag: str
 
@@ -70,19 +69,23 @@ class Page:
             return web.Response(status=304, headers=headers)
         headers["Content-Type"] = file.kind
         if "gzip" in request.headers.get("Accept-Encoding", ""):
-            return web.Response(body=file.gzipped, headers={**headers, "Content-Encoding": "gzip"})
+            return web.Response(body=_gzipped(file.content), headers={**headers, "Content-Encoding": "gzip"})
         return web.Response(body=file.content, headers=headers)
 
 
 @cache
+def _gzipped(content: bytes) -> bytes:
+    """At the first request, which most nodes never get. The highest level would hold up the event loop for longer."""
+    return gzip.compress(content, compresslevel=4, mtime=0)
+
+
+@cache
 def _read(folder: Path) -> Mapping[str, File]:
-    """Once for each process: compressing costs far more than all the rest of building an application."""
+    """Once for each process, so that all its applications serve one version."""
     files: dict[str, File] = {}
     for path in sorted(folder.glob("*")):
         if path.suffix in CONTENT_TYPES:
             content = path.read_bytes()
             etag = f'"{sha256(content).hexdigest()[:32]}"'
-            files[path.name] = File(
-                content, gzip.compress(content, mtime=0), CONTENT_TYPES[path.suffix], etag
-            )
+            files[path.name] = File(content, CONTENT_TYPES[path.suffix], etag)
     return files
