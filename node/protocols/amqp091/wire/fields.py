@@ -98,6 +98,7 @@ def amqp_method(
     def decorate(source: type[M]) -> type[M]:
         layout = tuple(get_annotations(source).items())
         assert all(kind in FIELD_TYPES for _, kind in layout), f"{name} has a field of an unknown type"
+        source.__doc__ = source.__doc__ or name  # or else `dataclass` makes one, which is slow
         method_class = dataclass(slots=True)(source)
         method_class.name = name
         method_class.class_id = class_id

@@ -34,6 +34,7 @@ C = TypeVar("C", bound=Composite)
 @dataclass_transform(frozen_default=True)
 def composite(code: int, name: str) -> Callable[[type[C]], type[C]]:
     def register(plain: type[C]) -> type[C]:
+        plain.__doc__ = plain.__doc__ or name  # or else `dataclass` makes one, which is slow
         made: Any = dataclass(frozen=True, slots=True)(plain)
         made.CODE, made.NAME = code, name
         made.FIELDS = tuple(
