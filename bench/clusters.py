@@ -131,6 +131,10 @@ class Warren:
         return [f"127.0.0.1:{self._ports.base + offset + node}" for node in self.nodes]
 
     @property
+    def environment(self) -> dict[str, str]:
+        return {**os.environ, **self._environment}
+
+    @property
     def data(self) -> Path:
         """Data directory of the cluster."""
         return Path(self._folder.name) / "data"
@@ -173,7 +177,7 @@ class Warren:
                 [*self._command(), *self._shape],
                 stdout=output,
                 stderr=output,
-                env={**os.environ, **self._environment},
+                env=self.environment,
                 process_group=0,
             )
         deadline = time.monotonic() + READY_S_MAX
@@ -266,11 +270,14 @@ class Warren:
             return None
         return status
 
+    def command(self, *words: str) -> list[str]:
+        """`warren` of this cluster's checkout. Without -P, a baseline would import that of the working directory."""
+        return [self._python, "-P", "-m", "node", *words]
+
     def _command(self) -> list[str]:
         offsets = {"--amqp-port": AMQP_OFFSET, "--http-port": HTTP_OFFSET, "--cluster-port": CLUSTER_OFFSET}
         ports = [f"{flag}={self._ports.base + offset}" for flag, offset in offsets.items()]
-        # Without -P, a baseline would import the checkout of the working directory.
-        return [self._python, "-P", "-m", "node", "dev", "--data", str(self.data), *ports]
+        return self.command("dev", "--data", str(self.data), *ports)
 
 
 def children_of(pid: int) -> list[int]:

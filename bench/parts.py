@@ -23,6 +23,7 @@ from bench import (
     report,
     scaling,
     scrub,
+    startup,
     streams,
 )
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
@@ -266,6 +267,9 @@ PARTS = {
         Plan(3, 1.5, 0.3),
         lambda run: {"counts": counts.measure(run.plan, run.baseline)},
         lambda results: counts_table(results["counts"]),
+    ),
+    "startup": Part(
+        2.0, Plan(5, 0.0, 0.0), lambda run: startup.measure(run.plan, run.baseline, run.log), startup.table
     ),
     "cost": Part(2.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
