@@ -22,7 +22,13 @@ def main() -> int:
     from node.cli.commands.registry import load_commands  # noqa: PLC0415 - only after the check
     from node.cli.main import main as run  # noqa: PLC0415
 
-    load_commands(sys.argv[1:])
+    if sys.argv[1:2] == ["serve"]:
+        from node.system.generated_code import cached_code  # noqa: PLC0415 - other commands define few classes
+
+        with cached_code():
+            load_commands(sys.argv[1:])
+    else:
+        load_commands(sys.argv[1:])
     gc.freeze()
     gc.enable()
     return run()

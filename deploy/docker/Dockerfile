@@ -52,7 +52,8 @@ COPY node/storage/journal/_blocks.pyx node/storage/journal/_record.pyx node/stor
 COPY node/system/_swap.pyx node/system/
 # Strip the debug symbols from the wheels, and remove the build tools. Only backups in S3 use botocore and what it
 # imports: these get no bytecode, and botocore keeps only the models of S3 and of the services that give credentials.
-# Of websockets, a node imports only the sans-IO layer, and of ldap3 none of the servers' schemas.
+# Of websockets, a node imports only the sans-IO layer, and of ldap3 none of the servers' schemas. No model is one of
+# pydantic 1, and nothing reads the libraries' type stubs, or the sources of their compiled parts.
 RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/message/__init__.py node/protocols/__init__.py node/protocols/amqp091/__init__.py node/protocols/amqp091/wire/__init__.py \
         node/protocols/amqp10/__init__.py node/protocols/amqp10/wire/__init__.py node/protocols/stream/__init__.py node/protocols/stream/wire/__init__.py \
         node/broker/__init__.py node/broker/metadata/__init__.py node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
@@ -63,7 +64,8 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
         ! -name s3 ! -name sts ! -name 'sso*' ! -name signin -exec rm -r {} + \
-    && rm -r /opt/warren/lib/*/site-packages/ldap3/protocol/schemas \
+    && rm -r /opt/warren/lib/*/site-packages/ldap3/protocol/schemas /opt/warren/lib/*/site-packages/pydantic/v1 \
+    && find /opt/warren/lib -type f \( -name '*.pyi' -o -name '*.pyx' -o -name '*.px[di]' -o -name '*.[ch]' \) -delete \
     && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3|websockets/(asyncio|legacy|sync|trio))/' /opt/warren/lib
 COPY deploy/docker/make-data.c /
 RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
@@ -106,6 +108,7 @@ COPY node /opt/warren/src/node
 # Only what a strict umask has left unreadable is changed: a chmod copies the file into this layer.
 RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod a+rX {} + \
     && python -m compileall -q -j 0 /opt/warren/src \
+    && python -P -m node.cli.precompile \
     && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 
 # The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Warren's Python is

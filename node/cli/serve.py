@@ -11,6 +11,7 @@ from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, 
 from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
+from node.system.generated_code import cached_code
 from node.system.platforms import require_linux
 from node.system.tls_client import without_system_cas
 
@@ -79,7 +80,7 @@ def _serve(options: argparse.Namespace) -> int:
         return supervise(config)
     gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
     # Imported here, so that `warren --help` and a supervisor do not load gRPC, LMDB and the broker.
-    with without_system_cas():
+    with cached_code(), without_system_cas():
         from node.app import run
 
     return run(config, lambda: _load_config(options), orders)
