@@ -40,8 +40,8 @@ class Core(Protocol):
 
     def receive(self, envelope: Envelope) -> None: ...
 
-    def persisted(self, number: int) -> None:
-        """All turns up to this one are durable."""
+    def persisted(self, number: int, late_turns: Mapping[int, int]) -> None:
+        """See `Host.persisted`."""
 
     def prefetched(self) -> None:
         """Reads that have raised `ReadPending` may succeed now."""
@@ -163,7 +163,7 @@ class Driver:
         self._is_asleep = False
         self._tick_due_ms = 0
         self._periodic_tasks: list[_PeriodicTask] = []
-        self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
+        self.persisted: Callable[[int, Mapping[int, int]], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
 

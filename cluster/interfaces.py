@@ -5,8 +5,9 @@ synchronous, because reads come from memory or from a memory map. Writes are dat
 to the writer, and tells the host when they are durable.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from types import MappingProxyType
 from typing import Protocol
 
 from cluster.packed_rows import NO_ROWS, PackedRows
@@ -95,6 +96,7 @@ class GroupWrite:
         trims: indexes at or below compact_to whose rows may go. Ascending.
         live_rows: committed entries that this node lacks, or whose rows are damaged. They are kept beside the log.
         replaced: indexes of those `live_rows` that take the place of compacted rows of the log, which go.
+        is_retained: a hint that changes nothing: `entries` will probably stay for long.
     """
 
     group: int
@@ -111,6 +113,11 @@ class GroupWrite:
     trims: list[int] = field(default_factory=list)
     live_rows: list[Entry] = field(default_factory=list)
     replaced: tuple[int, ...] = ()
+    is_retained: bool = False
+
+
+NO_LATE_TURNS: Mapping[int, int] = MappingProxyType({})
+"""See `Host.persisted`."""
 
 
 class LogStore(Protocol):

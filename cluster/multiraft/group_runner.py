@@ -155,9 +155,12 @@ class GroupRunner:
 
     def finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
-        waiting, durable = self._open.waiting, self._open.durable
-        while waiting and waiting[0].turn <= durable:
-            _, group, ready_number, messages, write = waiting.popleft()
+        waiting, reached, late_turns = self._open.waiting, self._open.reached, self._open.late_turns
+        while waiting and waiting[0].turn <= reached:
+            turn, group, ready_number, messages, write = first = waiting.popleft()
+            if group.id in late_turns and turn >= late_turns[group.id]:
+                self._open.overtaken.append(first)
+                continue
             raft = group.raft
             if write is not None and write.install is not None:
                 output = GroupOutput()

@@ -10,7 +10,7 @@ from functools import partial
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS, Clock
-from cluster.interfaces import LogStore
+from cluster.interfaces import NO_LATE_TURNS, LogStore
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.invalidations import Invalidations
 from cluster.membership.leader_balancer import LeaderBalancer
@@ -426,11 +426,18 @@ class Host:
             self._runner.broadcast_if_stalled()
         return bool(self._runner.groups_awaiting_commit)
 
-    def persisted(self, number: int) -> None:
-        if number > self.open.durable:
-            self.open.durable = number
+    def persisted(self, number: int, late_turns: Mapping[int, int] = NO_LATE_TURNS) -> None:
+        """All turns up to this one are durable, but the writes of a group in `late_turns` only before its turn there.
+
+        So the writes of a group may become durable after later ones of other groups, but never before earlier ones.
+        """
+        open_turn = self.open
+        if late_turns or open_turn.late_turns:
+            open_turn.note_late(number, late_turns)
+        elif number > open_turn.reached:
+            open_turn.reached = open_turn.durable = number
         if self.replicas.deleting:
-            self.replicas.persisted(number)
+            self.replicas.persisted(open_turn.durable)
         self._runner.finish_durable()
 
     # -- peers -----------------------------------------------------------------------------------------
@@ -593,7 +600,7 @@ class Host:
             self.idle_mode.note_activity()
         if self.receivers.is_busy:
             self.receivers.send(open_turn=turn.number, durable_turn=self.open.durable)
-        if self.open.waiting and self.open.waiting[0].turn <= self.open.durable:
+        if self.open.waiting and self.open.waiting[0].turn <= self.open.reached:
             self._runner.finish_durable()
         return turn
 

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from cluster.interfaces import GroupWrite
+from cluster.interfaces import NO_LATE_TURNS, GroupWrite
 from cluster.membership.peer import Peer
 from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.replication.envelope import Envelope
@@ -34,14 +34,18 @@ class OpenTurn:
     turn: is replaced by `close`, so nobody may keep it.
     active: the groups that had something to do in it. This one is changed in place.
     written, durable: the last turn that had a write, and the last that is durable.
+    reached, late_turns: as in the last `Host.persisted`.
+    overtaken: what was in `waiting`, and waits for a late turn.
     """
 
     def __init__(self, node: int, boot: int, peers: Mapping[int, Peer], budget: TurnBudget) -> None:
         self.budget = budget
         self.turn = Turn(1)
         self.active: dict[int, object] = {}
-        self.written = self.durable = 0
+        self.written = self.durable = self.reached = 0
+        self.late_turns = NO_LATE_TURNS
         self.waiting: deque[AwaitingPersist] = deque()
+        self.overtaken: list[AwaitingPersist] = []
         self._node = node
         self._boot = boot
         self._peers = peers
@@ -91,7 +95,14 @@ class OpenTurn:
         """Take the write that empties a replica. Nothing that waits may touch the replica again."""
         self.turn.writes.append(write)
         self.waiting = deque([waiting for waiting in self.waiting if waiting.group is not group])
+        self.overtaken = [waiting for waiting in self.overtaken if waiting.group is not group]
         self.active.pop(group.id, None)
+
+    def note_late(self, reached: int, late_turns: Mapping[int, int]) -> None:
+        self.reached, self.late_turns = reached, late_turns
+        self.durable = min([reached, *[turn - 1 for turn in late_turns.values()]])
+        self.waiting.extendleft(reversed(self.overtaken))
+        self.overtaken = []
 
     def flag_lease_update(self) -> None:
         self.turn.has_lease_update = True

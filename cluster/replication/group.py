@@ -441,7 +441,7 @@ class Group:
                 write.install, write.install_rows = ready.snapshot, self.staged
                 write.install_applied = self.applied
                 self.installing = True
-            write.truncate_from = ready.truncate_from
+            write.truncate_from, write.is_retained = ready.truncate_from, self.machine.is_retaining
         for state in ready.read_states:
             self._barriers.on_read_state(state)
         if ready.committed:

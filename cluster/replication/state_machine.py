@@ -77,6 +77,8 @@ class StateMachine(Protocol):
     """Much has changed with hardly any log, as when many timers run out. The group should make a checkpoint soon."""
     is_counting: bool
     """`in live()` may be true of dead entries, and other uses of `live()` are slow. Call `count_more` in each turn."""
+    is_retaining: bool = False
+    """Most bytes of the last entries will stay for long. It is only a hint for the store, and replicas may differ."""
     relayed: Container[int]
     """The other nodes whose effects the machine must return, as one `RelayedEffects`. Its group maintains this."""
 

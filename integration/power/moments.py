@@ -1,11 +1,12 @@
 """The moments at which the power goes. After a cut, each does only what an operator would: start, and ask again."""
 
+import random
 import re
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from integration.backup.commands import api_url
-from integration.harness import HOST, PROGRAM, Node
+from integration.backup.commands import api_url, channel_of
+from integration.harness import ANSWER_S_MAX, HOST, PROGRAM, Node
 from integration.helpers.disk_damage import store_of
 from integration.power.rack import QUEUES, Rack
 from node.storage import fsync
@@ -13,6 +14,7 @@ from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
 LOAD_MESSAGES, LOAD_SIZES = 400, (10, 900, 9000, 1 << 20)
 """Together more than the journal holds, so that it is flushed into LMDB and written again."""
+STREAM_MESSAGES, STREAM_SIZES = 120, (1 << 20, 900, 600_000, 1 << 20)
 
 
 def first_start(rack: Rack, count: int) -> None:
@@ -38,6 +40,43 @@ def load(rack: Rack, count: int) -> None:
 
     rack.interrupt(work, steps=LOAD_MESSAGES // 10 + 10 * count)
     rack.check(nodes)
+
+
+def stream(rack: Rack, count: int) -> None:
+    """Its large messages bypass the journal, while those of the queues go through it."""
+    nodes = _fill(rack, rack.cluster("main", count).nodes)
+    confirmed: list[bytes] = []
+
+    def write_stream() -> None:
+        with channel_of(nodes[0].url) as channel:
+            channel.queue_declare("log", durable=True, arguments={"x-queue-type": "stream"})
+            while len(confirmed) < STREAM_MESSAGES:
+                body = random.Random(len(confirmed)).randbytes(
+                    STREAM_SIZES[len(confirmed) % len(STREAM_SIZES)]
+                )
+                channel.basic_publish("", "log", body)
+                confirmed.append(body)
+                rack.step("a confirm of the stream")
+
+    def work() -> None:
+        rack.serve(nodes)
+        with ThreadPoolExecutor(1) as pool:
+            writing = pool.submit(write_stream)
+            rack.publish(nodes[-1], sizes=(10, 900))
+            writing.result()
+
+    rack.interrupt(work, steps=STREAM_MESSAGES)
+    rack.check(nodes)
+    with channel_of(nodes[-1].url) as channel:
+        stored = channel.queue_declare("log", passive=True).method.message_count
+        channel.basic_qos(prefetch_count=stored)
+        deliveries = channel.consume(
+            "log", arguments={"x-stream-offset": "first"}, inactivity_timeout=ANSWER_S_MAX
+        )
+        assert list(dict.fromkeys([next(deliveries)[2] for _ in range(stored)])) == confirmed
+    assert b"direct_commits" in (store_of(nodes[0]) / "data.mdb").read_bytes(), (
+        "nothing has bypassed the journal"
+    )
 
 
 def join(rack: Rack, count: int) -> None:

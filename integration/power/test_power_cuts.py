@@ -17,7 +17,18 @@ pytestmark = [pytest.mark.filterwarnings("ignore:BlockingConnection is deprecate
 
 SEED = os.environ.get("TEST_POWER_SEED", "1")
 CUTS = int(os.environ.get("TEST_POWER_CUTS", "6"))
-NAMES = ("first_start", "load", "join", "upgrade", "resync", "move", "backup", "restore", "promotion")
+NAMES = (
+    "first_start",
+    "load",
+    "stream",
+    "join",
+    "upgrade",
+    "resync",
+    "move",
+    "backup",
+    "restore",
+    "promotion",
+)
 CASES = [(name, count) for count in (1, 3) for name in NAMES if (name, count) != ("resync", 1)]
 
 UNSYNCED_JOURNAL = "import os; os.O_DSYNC = os.O_DIRECT = 0"

@@ -1,7 +1,8 @@
 """The net effect of each WAL segment that is not flushed yet: the state after it, and not each step to it.
 
 Only the last hard state, the last position and the last version of each snapshot row count. Entries that were
-trimmed meanwhile are never written to LMDB. There is no IO here: an entry is only its location in the journal.
+trimmed meanwhile are never written to LMDB. There is no IO here: an entry is only its location in the journal,
+unless it bypasses that.
 """
 
 from collections import deque
@@ -10,8 +11,10 @@ from dataclasses import dataclass, field
 
 from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite
 from cluster.packed_rows import NO_ROWS, PackedRows
-from cluster.types import HardState, SnapshotMeta
+from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.journal.record import Journaled, RowLocation
+
+RETAINED_RATIO_MIN = 8
 
 
 @dataclass(slots=True)
@@ -28,13 +31,15 @@ class GroupDelta:
         skipped: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
         live_rows: entries to keep beside the log.
         replaced: rows to delete from the log only, if they are there.
+        writes: how many have made these changes.
+        is_retained: as the last of them that had entries.
     """
 
     is_deleted: bool = False
     truncate_from: int | None = None
     replaces_rows: bool = False
     installed_rows: PackedRows = NO_ROWS
-    entries: dict[int, RowLocation] = field(default_factory=dict)
+    entries: dict[int, RowLocation | Entry] = field(default_factory=dict)
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
@@ -43,16 +48,19 @@ class GroupDelta:
     skipped: list[int] = field(default_factory=list)
     live_rows: dict[int, RowLocation] = field(default_factory=dict)
     replaced: list[int] = field(default_factory=list)
+    writes: int = 0
+    is_retained: bool = False
 
     def add(self, journaled: Journaled) -> None:
         """Add a later write of the group."""
         write = journaled.write
+        self.writes += 1
         if write.install is not None:
             self._install(write, write.install)
         if write.truncate_from is not None:
             self._truncate(write.truncate_from)
-        for location in journaled.entries:
-            self.entries[location.index] = location
+        for row in journaled.entries or write.entries:
+            self.entries[row.index], self.is_retained = row, write.is_retained
         if write.hard_state is not None:
             self.hard_state = write.hard_state
         if write.checkpoint is not None:
@@ -64,6 +72,9 @@ class GroupDelta:
             self.compacted = write.compact_to, write.compact_term
         for location in journaled.live_rows:
             self.live_rows[location.index] = location
+
+    def journal_bytes(self) -> int:
+        return sum([row.length for row in self.entries.values() if isinstance(row, RowLocation)])
 
     def skip_trimmed(self, trims: Iterable[int]) -> set[int]:
         """Drop entries that a later write trims. Returns those that were to come into the log."""
@@ -89,11 +100,13 @@ class GroupDelta:
 
 @dataclass(slots=True)
 class Delta:
-    """Changes in one segment of the journal. `sequence` is that of its last record; `writes` counts group writes."""
+    """Changes in one segment of the journal. `sequence` is that of its last record.
+
+    The delta of a direct transaction (bypass.py) has no segment, and `sequence` counts such transactions.
+    """
 
     segment: int
     sequence: int = 0
-    writes: int = 0
     groups: dict[int, GroupDelta] = field(default_factory=dict)
 
 
@@ -118,7 +131,6 @@ class UnflushedDeltas:
             if group not in newest.groups:
                 newest.groups[group] = GroupDelta()
             newest.groups[group].add(journaled)
-            newest.writes += 1
             if journaled.write.trims:
                 self._trim(newest.groups[group], group, journaled.write.trims)
             if journaled.write.replaced:
@@ -133,6 +145,14 @@ class UnflushedDeltas:
     def has_delta_ending_by(self, sequence: int) -> bool:
         """Whether the oldest delta ends with this record, or with an earlier one."""
         return bool(self._deltas) and self._deltas[0].sequence <= sequence
+
+    def is_oldest_retained(self) -> bool:
+        """Whether the oldest segment is closed, and waiting would spare LMDB hardly any of its bytes."""
+        groups = self._deltas[0].groups.values() if len(self._deltas) > 1 else ()
+        retained = sum([each.journal_bytes() for each in groups if each.is_retained])
+        return bool(retained) and retained >= RETAINED_RATIO_MIN * sum(
+            [each.journal_bytes() for each in groups if not each.is_retained]
+        )
 
     def has_deletions(self) -> bool:
         return any(

@@ -3,10 +3,11 @@
 from array import array
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from itertools import accumulate, chain, takewhile
 from typing import Any, NamedTuple, Protocol
 
-from cluster.types import Configuration
+from cluster.types import Configuration, Entry
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
 from node.storage.errors import lacks_space
@@ -83,13 +84,20 @@ class DeltaWriter:
     The entries of a deleted replica go like trims: the journal, and so every group, waits while a delta is flushed.
     """
 
-    def __init__(self, environment: FlushTarget, read: Callable[[RowLocation], Buffer]) -> None:
-        """`read` returns the row at a location of the journal."""
+    def __init__(
+        self,
+        environment: FlushTarget,
+        read: Callable[[RowLocation], Buffer],
+        cached_entry: Callable[[int, RowLocation], Entry | None] = lambda _group, _location: None,
+    ) -> None:
+        """`read` returns the row at a location of the journal, and `cached_entry` its entry, if that is in memory."""
         self._environment = environment
         self._txn: Any = None
         self._bytes = 0  # bytes in the transaction
         self._is_retry = False  # LMDB has a part of the delta already
+        self._is_atomic = False  # the delta must be one transaction
         self._read = read
+        self._cached_entry = cached_entry
         self._tables = environment.tables
         self._live_sizes = environment.live_sizes
         self._trims: deque[Trims] = deque()
@@ -163,16 +171,12 @@ class DeltaWriter:
 
         After an error the same delta may be flushed again.
         """
-        self._is_retry, self._bytes = self._environment.is_flushing, 0
-        self._deleted_groups = self._environment.deleted
+        self._is_retry, self._is_atomic = self._environment.is_flushing, False
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
             self._create_added_groups(delta)
             # These trims would hit the rows of the next replica.
             self._trims = deque([trim for trim in self._trims if trim.group not in deleted])
-        waiting = len(self._trims)
-        self._live_sizes.begin()
-        self._txn = self._environment.lmdb.begin(write=True)
-        try:
+        with self._writing():
             if delta is not None:
                 for group, changes in delta.groups.items():
                     self._write_group(group, changes)
@@ -180,14 +184,32 @@ class DeltaWriter:
             done = self._trim()
             if self._deleted_groups:
                 self._purge_deleted_replica(min(self._deleted_groups))
+        for _ in range(done):
+            self._trims.popleft()
+
+    def write_directly(self, delta: Delta, put_progress: Callable[[Any, int], None]) -> int:
+        """Write a delta that the journal lacks, in one transaction, and queue its trims. Returns about its bytes."""
+        self._is_retry, self._is_atomic = False, True
+        with self._writing():
+            for group, changes in delta.groups.items():
+                self._write_group(group, changes)
+            put_progress(self._txn, delta.sequence)
+        return self._bytes
+
+    @contextmanager
+    def _writing(self) -> Iterator[None]:
+        """Begin a transaction, and commit the one that is open at the end. An error takes the new trims back."""
+        waiting, self._bytes, self._deleted_groups = len(self._trims), 0, self._environment.deleted
+        self._live_sizes.begin()
+        self._txn = self._environment.lmdb.begin(write=True)
+        try:
+            yield
             self._commit()
         except BaseException:
             self._txn.abort()
             while len(self._trims) > waiting:
                 self._trims.pop()
             raise
-        for _ in range(done):
-            self._trims.popleft()
 
     def _trim(self) -> int:
         """Do one transaction's share of the batches of trims. Returns their number."""
@@ -218,7 +240,7 @@ class DeltaWriter:
     def _count_bytes(self, size: int) -> None:
         """Count bytes that were put. At `TRANSACTION_BYTES_MAX`, commit and begin the next transaction."""
         self._bytes += size
-        if self._bytes >= TRANSACTION_BYTES_MAX:
+        if self._bytes >= TRANSACTION_BYTES_MAX and not self._is_atomic:
             self._environment.put_flushing(self._txn)
             self._commit()
             self._txn = self._environment.lmdb.begin(write=True)
@@ -237,8 +259,8 @@ class DeltaWriter:
             _delete_from(self._txn, log, min(changes.entries))
         if changes.replaces_rows:
             self._delete_rows(group)
-        for index, location in changes.entries.items():
-            self._put_log_entry(log, group, index, location)
+        for index, row in changes.entries.items():
+            self._put_log_entry(log, group, index, row)
         if changes.hard_state is not None:
             self._put_group_state(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
@@ -275,17 +297,23 @@ class DeltaWriter:
     def _put_group_state(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])
 
-    def _put_log_entry(self, log: Any, group: int, index: int, location: RowLocation) -> None:
+    def _put_log_entry(self, log: Any, group: int, index: int, row: RowLocation | Entry) -> None:
         """A large entry takes several transactions: LMDB keeps their pages in memory. Readers go by the journal."""
+        if isinstance(row, RowLocation):
+            row = self._cached_entry(group, row) or row
+        if isinstance(row, RowLocation):
+            pieces, length = self._pieces(row), row.length
+        else:
+            pieces, length = schema.entry_pieces(group, row), schema.ENTRY_HEAD_BYTES + len(row.data)
         # A log only grows at its end. Appending fills the pages, while inserting would split them in half. LMDB also
         # refuses to append a key that is not the greatest. So it shows if an overlap was not truncated.
-        for number, piece in enumerate(self._pieces(location)):
+        for number, piece in enumerate(pieces):
             if not self._txn.put(schema.log_key(index, number), piece, db=log, append=True):
                 raise AssertionError(f"group {group}: entry {index} is not at the end of the log")
-            if location.length > READ_CHUNK_BYTES:
+            if length > READ_CHUNK_BYTES:
                 self._count_bytes(len(piece))
-        if location.length <= READ_CHUNK_BYTES:
-            self._count_bytes(location.length)
+        if length <= READ_CHUNK_BYTES:
+            self._count_bytes(length)
 
     def _pieces(self, location: RowLocation) -> Iterable[Buffer]:
         if location.length <= READ_CHUNK_BYTES:

@@ -66,6 +66,7 @@ class DiskSpace:
         self._journal = journal
         self._lock = threading.Lock()  # else an older result could overwrite a newer one
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
+        self._unmeasured_bytes = 0  # what it has taken since
         self.free_bytes = self.low_bytes = 0
         self.is_full = False
         self.on_full: Callable[[bool], None] = lambda _: None
@@ -83,11 +84,19 @@ class DiskSpace:
     def update(self) -> None:
         """Work out `free_bytes` and `is_full` again, without IO."""
         with self._lock:
-            free_bytes = self._capacity_bytes - self._journal.unflushed_bytes
+            free_bytes = self._capacity_bytes - self._unmeasured_bytes - self._journal.unflushed_bytes
             self.free_bytes = free_bytes if free_bytes > 0 and not self.stalled else 0
             if self.is_full != (self.free_bytes < self.low_bytes // 4):
                 self.is_full = not self.is_full
                 self.on_full(self.is_full)
+
+    def use(self, size_bytes: int) -> None:
+        """LMDB has taken so many bytes. Measuring takes long, so it is done once for the size of a segment."""
+        self._unmeasured_bytes += size_bytes
+        if self._unmeasured_bytes >= self._reserve_bytes // RESERVE_SEGMENTS:
+            self.refresh()
+        else:
+            self.update()
 
     def refresh(self) -> None:
         """Fill the reserve up, and measure: LMDB's free pages, the reserve, and what the disk has left."""
@@ -108,6 +117,7 @@ class DiskSpace:
         self.reclaimable_bytes = max(0, allocated - used - kept)
         owned = max(used if self._is_sparse else end, allocated)
         self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - used
+        self._unmeasured_bytes = 0
         journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS
         largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
         self.low_bytes = min(self._reserve_bytes, largest // 4)

@@ -221,6 +221,14 @@ class Environment:
             txn, JournalProgress(sequence, max(sequence, self.journal.mark), 0, pages, file_bytes)
         )
 
+    def put_direct_commits(self, txn: Any, count: int) -> None:
+        self.meta.put({b"direct_commits": str(count)}, txn)
+
+    @property
+    def direct_commits(self) -> int:
+        """How many transactions have bypassed the journal (bypass.py)."""
+        return int(self.meta.get(b"direct_commits") or 0)
+
     def put_deleted(self, txn: Any, groups: Iterable[int]) -> None:
         self.meta.put({b"deleted": " ".join(map(str, sorted(groups)))}, txn)
 
@@ -339,6 +347,7 @@ class Environment:
             seed=self.uuid.encode(),
             flushed=flushed,
             promised=promised,
+            direct_commits=self.direct_commits,
             is_new=is_new,
             sync=self.sync,
             segment_bytes=segment_bytes,

@@ -3,17 +3,22 @@
 A segment is flushed as late as possible. By then most messages in it were consumed and trimmed, and never reach
 LMDB. So LMDB alone has an older state, and may lack rows that this state needs, because later records trim them.
 Only LMDB and the journal together are the node's state.
+
+A segment of retained entries is flushed at once, while they are still in memory. The thread also writes what bypasses
+the journal (bypass.py).
 """
 
 import threading
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 
+from cluster.types import Entry
 from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
 from node.storage.errors import as_store_error, lmdb_lacks_space
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS
-from node.storage.journal.record import Journaled
+from node.storage.journal.record import Journaled, RowLocation
 from node.storage.journal.replay import ReplayedRecord
 from node.storage.shrinker import Shrinker
 
@@ -85,6 +90,7 @@ class Flusher:
         environment: its journal is flushed. The journal must be empty now.
         on_flushed: called on the thread when a delta is durable in LMDB.
         on_failure: called on the thread. Nothing is flushed after that.
+        cached_entry: see `DeltaWriter`.
     """
 
     def __init__(
@@ -92,8 +98,11 @@ class Flusher:
         environment: Environment,
         on_flushed: Callable[[Delta], object],
         on_failure: Callable[[Exception], object],
+        cached_entry: Callable[[int, RowLocation], Entry | None] = lambda _group, _location: None,
     ) -> None:
-        self._delta_writer = DeltaWriter(environment, environment.journal.read)
+        self._delta_writer = DeltaWriter(environment, environment.journal.read, cached_entry)
+        self._put_direct_commits = environment.put_direct_commits
+        self._direct: tuple[Delta, Future[bool]] | None = None
         self._journal = environment.journal
         self._store_directory = environment.path
         self._space = environment.space
@@ -118,6 +127,17 @@ class Flusher:
             ):
                 self._segment = segment
                 self._wake.notify()
+
+    def write_directly(self, delta: Delta) -> Future[bool]:
+        """Write a delta that the journal lacks, one at a time. The result says whether LMDB has committed it."""
+        result = Future[bool]()
+        with self._lock:
+            if self._is_aborted:
+                result.set_result(False)
+            else:
+                self._direct = delta, result
+                self._wake.notify()
+        return result
 
     def has_deletions(self) -> bool:
         """Whether a flush would free the space of some entries."""
@@ -151,6 +171,7 @@ class Flusher:
     def _run(self) -> None:
         try:
             while not self._is_aborted:
+                self._write_direct_delta()
                 delta = self._wait_for_delta()
                 if delta is None and self._is_closing:
                     self._delta_writer.drop_excess_trims()
@@ -164,6 +185,28 @@ class Flusher:
                     self.shrinker.step()
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more
             self._on_failure(error)
+        finally:
+            self.abandon()
+            self._end_direct_write(is_committed=False)
+
+    def _write_direct_delta(self) -> None:
+        if self._direct is None:
+            return
+        try:
+            size_bytes = self._delta_writer.write_directly(self._direct[0], self._put_direct_commits)
+        except Exception as error:
+            if not lmdb_lacks_space(error, self._store_directory):
+                raise
+            self._space.refresh()
+            self._end_direct_write(is_committed=False)
+        else:
+            self._end_direct_write(is_committed=True)
+            self._space.use(size_bytes)
+
+    def _end_direct_write(self, *, is_committed: bool) -> None:
+        if self._direct is not None:
+            result, self._direct = self._direct[1], None
+            result.set_result(is_committed)
 
     def _flush(self, delta: Delta | None) -> bool:
         """False: LMDB had no space, and the delta waits again."""
@@ -199,10 +242,11 @@ class Flusher:
                 self._space.resume("flusher")
 
     def _wait_for_delta(self) -> Delta | None:
-        """The next delta. None if only trims or a shrink are left to do, or if nothing is left at the end."""
+        """The next delta. None if only other work is left to do, or if nothing is left at the end."""
         with self._wake:
             while not (
                 self._is_due()
+                or self._direct is not None
                 or self._delta_writer.has_trims
                 or self.shrinker.is_running
                 or self._is_closing
@@ -216,4 +260,5 @@ class Flusher:
             len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_SEGMENTS_MAX)
             or self._unflushed.has_delta_ending_by(self._flush_until_sequence)
             or self._unflushed.count_closed_segment_rows() > UNFLUSHED_ROWS_MAX
+            or self._unflushed.is_oldest_retained()
         )

@@ -1,7 +1,7 @@
 """The log of one group as its Raft core reads it: LMDB, with an overlay of the writes that are not flushed yet.
 
 Positions and terms are in memory. Entries come from the cache, from the journal or from LMDB. A write is numbered
-when it is noted, settled when it is durable in the journal, and flushed when LMDB has it. The overlay shows its
+within its group when it is noted, settled when it is durable, and flushed when LMDB has it. The overlay shows its
 effect until it is flushed. Once it is settled, only the locations of its entries stay in memory.
 """
 
@@ -73,6 +73,7 @@ class GroupLog:
         self._term_starts: list[int] = [0]
         self._terms: list[int] = [0]
         self._last = 0
+        self._noted_writes = self._settled_writes = self._flushed_writes = 0
         # (write, first index whose rows in LMDB no longer count).
         self._unflushed_truncations: deque[tuple[int, int]] = deque()
         self._install_write_number = 0  # the write that replaces all rows of the snapshot; 0: none is pending
@@ -325,8 +326,9 @@ class GroupLog:
 
     # -- writes ------------------------------------------------------------------------------------------
 
-    def note(self, number: int, write: GroupWrite) -> None:
-        """Show a write to readers from now on. `number` is higher than that of any write before."""
+    def note(self, cache_number: int, write: GroupWrite) -> None:
+        """Show a write to readers from now on. `cache_number` counts the writes of all groups."""
+        number = self._noted_writes = self._noted_writes + 1
         if write.install is not None:
             self._note_install(number, write, write.install)
         if write.truncate_from is not None:
@@ -338,7 +340,7 @@ class GroupLog:
                 self._terms.append(entry.term)
             self._last = entry.index
             self._unflushed[entry.index] = number, entry
-            self._cache.put(self._group, entry, number)
+            self._cache.put(self._group, entry, cache_number)
         if self._unflushed_live or write.live_rows or write.trims or write.replaced:
             self._journal_bytes = None
         if self._unflushed_live:
@@ -359,8 +361,9 @@ class GroupLog:
         for entry in write.live_rows:
             self._unflushed_live[entry.index] = number, entry
 
-    def settle(self, number: int, journaled: Journaled) -> None:
-        """The noted write of this number is durable. Its entries can be read from the journal."""
+    def settle(self, journaled: Journaled) -> None:
+        """The next noted write is durable. Its entries can be read from their locations."""
+        number = self._settled_writes = self._settled_writes + 1
         for table, locations in (
             (self._unflushed, journaled.entries),
             (self._unflushed_live, journaled.live_rows),
@@ -373,8 +376,9 @@ class GroupLog:
                         self._journal_bytes += location.length
         self._snapshot = journaled.write.checkpoint or journaled.write.install or self._snapshot
 
-    def flushed(self, number: int) -> None:
-        """LMDB has all writes up to this one, and shows their effect."""
+    def flushed(self, count: int) -> None:
+        """LMDB has the next `count` settled writes, and shows their effect."""
+        number = self._flushed_writes = self._flushed_writes + count
         self._journal_bytes = None
         self._unflushed = _written_after(self._unflushed, number)
         self._unflushed_live = _written_after(self._unflushed_live, number)
@@ -389,6 +393,17 @@ class GroupLog:
             self._install_write_number = 0
         if self._delete_write_number <= number:
             self._delete_write_number = 0
+
+    def cached_entry(self, location: RowLocation) -> Entry | None:
+        """The entry at this location of the journal, if it is in memory. Any thread may call this."""
+        entry = self._cache.get(self._group, location.index)
+        noted = self._unflushed.get(location.index)  # second, because `note` changes it first
+        return entry if noted is not None and noted[1] is location else None
+
+    @property
+    def has_journaled_writes(self) -> bool:
+        """Whether the journal has durable writes that LMDB lacks."""
+        return self._settled_writes > self._flushed_writes
 
     @property
     def has_unflushed_deletion(self) -> bool:

@@ -1,8 +1,8 @@
 """`cluster.interfaces.LogStore` over LMDB and its WAL: reads the logs and snapshots of all groups.
 
-Only the loop's thread may use it. `writer.py` does the writing. In each turn `note(writes)` comes first, then
-`Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable in the journal,
-and `flushed` when they are in LMDB.
+Only the loop's thread may use it, but for `cached_entry`. `writer.py` does the writing. In each turn `note(writes)`
+comes first, then `Writer.submit(number, writes)` with the same writes. The writer calls `settle` when they are durable,
+and `flushed` when they are in LMDB. Both keep the order of each group's writes.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -11,12 +11,13 @@ from itertools import islice
 
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
+from node.storage.delta import Delta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import as_store_error
 from node.storage.flusher import replay_wal, skip_sequence
 from node.storage.group_log import GroupLog
-from node.storage.journal.record import Journaled
+from node.storage.journal.record import Journaled, RowLocation
 from node.storage.lmdb.integrity import check_row_groups
 from node.storage.prefetcher import Prefetcher
 
@@ -54,7 +55,6 @@ class LmdbStore:
         self._read_cache = EntryCache(min(READ_CACHE_BYTES_MAX, cache_bytes_max))
         self._number = 0  # of the newest noted write
         self._durable_write_number = 0
-        self._flushed_write_number = 0
         self._logs: dict[int, GroupLog] = {}
         self._new_group_writes: list[GroupWrite] = []  # the first writes of new groups, until the next `note`
         self._timestamp_cache: dict[tuple[int, int], int] = {}
@@ -114,18 +114,20 @@ class LmdbStore:
             self._logs[write.group].note(self._number, write)
 
     def settle(self, journaled: Iterable[Journaled]) -> None:
-        """The next noted writes, in their order, are durable in the journal."""
+        """The next noted writes of their groups are durable."""
         self.mark = self.environment.journal.mark
         for write in journaled:
             self._durable_write_number += 1
-            self._logs[write.write.group].settle(self._durable_write_number, write)
+            self._logs[write.write.group].settle(write)
         self._cache.settle(self._durable_write_number)
 
-    def flushed(self, count: int, groups: Iterable[int]) -> None:
-        """The next `count` settled writes, in their order, are in LMDB. They belong to these groups."""
-        self._flushed_write_number += count
-        for group in groups:
-            self._logs[group].flushed(self._flushed_write_number)
+    def flushed(self, delta: Delta) -> None:
+        """The next settled writes of its groups are in LMDB."""
+        for group, changes in delta.groups.items():
+            self._logs[group].flushed(changes.writes)
+
+    def cached_entry(self, group: int, location: RowLocation) -> Entry | None:
+        return self._logs[group].cached_entry(location)
 
     def limit_cache(self, bytes_max: int) -> None:
         """Keep fewer recent entries than usual while memory is short."""

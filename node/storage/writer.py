@@ -5,23 +5,25 @@ them, and no timer ever waits for more. After an error, here or in the flusher, 
 more: the kernel may have dropped the pages that failed, so the process must exit and read again what the disk holds.
 Lack of space is no such error, and the writer waits. As a rule it shows before a record is begun. With copy-on-write
 it shows in the append, which is then repeated whole.
+
+The large writes of a group that retains its entries are not in the record, and may become durable later (bypass.py).
 """
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
 
-from cluster.interfaces import GroupWrite
+from cluster.interfaces import NO_LATE_TURNS, GroupWrite
 from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
+from node.storage.bypass import Bypass
 from node.storage.delta import Delta
 from node.storage.errors import as_store_error, lacks_space
 from node.storage.flusher import RETRY_S, Flusher
 from node.storage.journal import codec
-from node.storage.journal.record import Body
+from node.storage.journal.record import RECORD_BYTES_MAX, Body, write_bytes
 from node.storage.log_store import LmdbStore
 
-RECORD_BYTES_MAX = 1 << 20
-"""Turns are joined until they have this many bytes of values. A single turn is never divided."""
 IDLE_JOURNAL_GROWTH_BYTES_MAX = 1 << 20
 QUIET_CALLS_MIN = 3
 """The journal is quiet after so many calls of `flush_deletions`, with no more bytes between two. A busier one soon
@@ -37,7 +39,7 @@ class Writer:
 
     Args:
         store: the writes go into its journal. The store learns what is durable before `on_durable` is called.
-        on_durable: called with the number of the newest durable turn.
+        on_durable: called with the arguments of `Host.persisted`.
         on_failure: called at most once. After that, nothing is called any more.
 
     Attributes:
@@ -48,7 +50,7 @@ class Writer:
         self,
         store: LmdbStore,
         loop: asyncio.AbstractEventLoop,
-        on_durable: Callable[[int], object],
+        on_durable: Callable[[int, Mapping[int, int]], object],
         on_failure: Callable[[Exception], None],
     ) -> None:
         self._store = store
@@ -62,6 +64,9 @@ class Writer:
         self._on_backlog_drop: Callable[[], None] | None = None
         self._waiting_writes: deque[tuple[int, Sequence[GroupWrite]]] = deque()
         self._next_record: _NextRecord | None = None
+        self._durable_turn = 0  # but for the writes in the bypass
+        self._bypass = Bypass(store, self._request_flush)
+        self._direct_write: tuple[Delta, Future[bool]] | None = None
         self._is_flush_requested = False
         self._has_failed = False
         self._append_started_s = 0.0
@@ -74,6 +79,7 @@ class Writer:
             store.environment,
             lambda delta: loop.call_soon_threadsafe(self._on_flushed, delta),
             lambda error: loop.call_soon_threadsafe(self._fail, error),
+            store.cached_entry,
         )
         self.shrinker = self._flusher.shrinker
         loop.add_reader(self._journal.fileno(), self._advance)
@@ -87,7 +93,8 @@ class Writer:
     def unwritten_bytes(self) -> int:
         """Of the turns that are not durable yet, which stay in memory until they are."""
         prepared = self._next_record[2].length if self._next_record else 0
-        return prepared + sum([_bytes(write) for _, turn in self._waiting_writes for write in turn])
+        waiting = sum([write_bytes(write) for _, turn in self._waiting_writes for write in turn])
+        return prepared + waiting + self._bypass.unwritten_bytes
 
     def watch(self, watcher: Callable[[], None]) -> None:
         """Call it once, when `unwritten_bytes` has fallen. It replaces an earlier one."""
@@ -95,8 +102,11 @@ class Writer:
 
     def flush_soon(self) -> None:
         """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
-        self._is_flush_requested = True
+        self._request_flush()
         self._begin_append()
+
+    def _request_flush(self) -> None:
+        self._is_flush_requested = True
 
     def flush_deletions(self) -> None:
         """Have deleted replicas and entries free their space, also on a quiet node. Call this about once a second."""
@@ -105,7 +115,9 @@ class Writer:
         self._quiet_calls = self._quiet_calls + 1 if new_bytes <= IDLE_JOURNAL_GROWTH_BYTES_MAX else 0
         is_due = self._quiet_calls >= QUIET_CALLS_MIN and self._flusher.has_deletions()
         if (is_due or self._store.has_unflushed_deletion) and not self._space.stalled:
-            self.flush_soon()
+            self._request_flush()
+        self._bypass.close_idle_paths()
+        self._begin_append()  # also if a full disk has closed the bypass
 
     def shrink(self) -> None:
         """Begin to give unused space back to the file system. `shrinker` has the progress."""
@@ -115,6 +127,8 @@ class Writer:
         """Append what was submitted, flush it into LMDB, then stop the flusher."""
         self._loop.remove_reader(self._journal.fileno())
         self._journal.end()
+        self._bypass.end()
+        self._end_direct_write()
         self._begin_append()
         while self._journal.is_appending and not self._has_failed and self._retry_timer is None:
             self._journal.wait()
@@ -127,19 +141,29 @@ class Writer:
 
     def _begin_append(self) -> None:
         """Begin the next record, if there is one, if none is in flight, and if a segment has space."""
+        bypass = self._bypass
+        if bypass.paths:
+            self._begin_direct_write()
         if self._journal.is_appending or self._has_failed or self._retry_timer is not None:
             return
         if self._is_flush_requested and self._journal.roll_segment():
             self._is_flush_requested = False
             self._flusher.flush_until(self._journal.sequence)
-        if not (self._next_record or self._waiting_writes):
+        if not (self._next_record or self._waiting_writes or (bypass.paths and bypass.needs_record())):
             return
         try:
             if self._next_record is None:
                 number, writes = (
                     self._waiting_writes.popleft() if len(self._waiting_writes) == 1 else self._join_turns()
                 )
-                self._next_record = number, writes, codec.encode(writes)
+                is_diverted = bool(bypass.paths)
+                for write in writes:
+                    is_diverted |= write.is_retained
+                self._next_record = (
+                    self._divert(number, writes) if is_diverted else (number, writes, codec.encode(writes))
+                )
+                if self._next_record is None:
+                    return
             body = self._next_record[2]
             if body.length <= self._journal.room_bytes or self._make_room(body.length):
                 self._append_started_s = self._loop.time()
@@ -172,9 +196,10 @@ class Writer:
         self._begin_append()
 
     def _join_turns(self) -> tuple[int, Sequence[GroupWrite]]:
-        number, turn = self._waiting_writes.popleft()
-        writes, size = list(turn), 0
-        while self._waiting_writes and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
+        number, size = self._durable_turn, 0
+        writes: list[GroupWrite] = []
+        turn: Sequence[GroupWrite] = ()
+        while self._waiting_writes and (size := size + sum(map(write_bytes, turn))) < RECORD_BYTES_MAX:
             number, turn = self._waiting_writes.popleft()
             writes += turn
         return number, writes
@@ -192,6 +217,8 @@ class Writer:
             if self._space.stalled:
                 self._space.resume("writer")
             self.flushes_ms.add((self._loop.time() - self._append_started_s) * 1000)
+            if self._bypass.paths:
+                self._bypass.on_recorded()
             self._store.settle(journaled)
             self._flusher.add(self._journal.segment, self._journal.sequence, journaled)
         except Exception as error:  # noqa: BLE001 - as above
@@ -200,20 +227,53 @@ class Writer:
             else:
                 self._fail(error)
             return
-        self._on_durable(number)
+        self._durable_turn = number
+        self._report()
+
+    def _report(self) -> None:
+        if self._has_failed:
+            return
+        paths = self._bypass.paths
+        self._on_durable(self._durable_turn, self._bypass.late_turns() if paths else NO_LATE_TURNS)
         if self._on_backlog_drop is not None:
             watcher, self._on_backlog_drop = self._on_backlog_drop, None
             watcher()
-        if self._waiting_writes or self._is_flush_requested:
+        if self._waiting_writes or self._is_flush_requested or paths:
             self._begin_append()
 
     def _on_flushed(self, delta: Delta) -> None:
-        self._store.flushed(delta.writes, delta.groups)
+        self._store.flushed(delta)
+        self._bypass.on_flushed(delta.sequence)
         before_bytes = self._journal.unflushed_bytes
         self._journal.release(delta.segment)
         self._last_unflushed_bytes -= before_bytes - self._journal.unflushed_bytes
         self._space.update()
         self._begin_append()
+
+    # -- one direct transaction after the other ----------------------------------------------------------
+
+    def _divert(self, number: int, writes: Sequence[GroupWrite]) -> _NextRecord | None:
+        """None: the bypass has taken all, and needs no record."""
+        kept, receipts = self._bypass.divert(self._durable_turn + 1, writes)
+        if kept or receipts:
+            return number, kept, codec.encode(kept + receipts)
+        self._durable_turn = number
+        self._begin_direct_write()
+        self._loop.call_soon(self._report)
+        return None
+
+    def _begin_direct_write(self) -> None:
+        if self._direct_write or self._has_failed or not (delta := self._bypass.take(self._durable_turn)):
+            return
+        _, result = self._direct_write = delta, self._flusher.write_directly(delta)
+        result.add_done_callback(lambda _: self._loop.call_soon_threadsafe(self._end_direct_write))
+
+    def _end_direct_write(self) -> None:
+        """It waits for the result only when the writer closes."""
+        if self._direct_write is not None:
+            (delta, result), self._direct_write = self._direct_write, None
+            self._bypass.on_written(delta, is_committed=result.result())
+            self._begin_append()
 
     def _fail(self, error: Exception) -> None:
         if not self._has_failed:
@@ -222,9 +282,3 @@ class Writer:
             self._journal.end()
             self._flusher.abandon()
             self._on_failure(as_store_error(error, self._path))
-
-
-def _bytes(write: GroupWrite) -> int:
-    size = sum(len(entry.data) for entry in write.entries) + sum(len(entry.data) for entry in write.live_rows)
-    size += sum(map(len, write.install_rows.blocks))
-    return size + sum(len(value) for _, value in write.checkpoint_rows if value is not None)

@@ -29,7 +29,7 @@ class RecordingCore:
     def receive(self, envelope: Envelope) -> None:
         self._record(f"receive {envelope.sender}")
 
-    def persisted(self, number: int) -> None:
+    def persisted(self, number: int, late_turns: object) -> None:
         self._record(f"persisted {number}")
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
@@ -96,7 +96,7 @@ def test_inputs_of_one_pass_are_one_turn() -> None:
         core = RecordingCore()
         driver = Shells(core).driver
         driver.receive(Envelope(2, 1, 1))
-        driver.persisted(7)
+        driver.persisted(7, {})
         driver.peer_up(3, 9, 4)
         driver.peer_down(3, refused=True)
         await asyncio.sleep(0)
@@ -131,7 +131,7 @@ def test_inputs_that_are_no_news_make_no_turn() -> None:
         core.news = False
         driver = Shells(core).driver
         driver.receive(Envelope(2, 1, 1))
-        driver.persisted(7)
+        driver.persisted(7, {})
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         return core.calls
@@ -319,7 +319,7 @@ def test_failure_of_the_core_is_reported_once_and_ends_the_turns(
         if call == "receive 2":
             shells.driver.receive(Envelope(2, 1, 1))
         elif call == "persisted 1":
-            shells.driver.persisted(1)
+            shells.driver.persisted(1, {})
         await asyncio.sleep(TICK_S * 1.5)
         assert [str(failure).split("\n", 1)[0] for failure in shells.failures] == ["broken rule"]
         calls = len(core.calls)

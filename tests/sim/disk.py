@@ -4,6 +4,7 @@
 some prefix of what was in flight, as an atomic commit may have happened just before the power went.
 """
 
+import random
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -203,6 +204,9 @@ class Copy(NamedTuple):
     images: Images
 
 
+LATE_CHANCE = 0.2
+
+
 class Disk:
     """All groups of a node; implements cluster.interfaces.LogStore.
 
@@ -222,6 +226,9 @@ class Disk:
         self.durable = Images()
         self.images: dict[int, GroupImage] = {}
         self.in_flight: list[tuple[int, list[GroupWrite]]] = []  # (turn, writes), handed over, not durable
+        self.late: dict[int, list[tuple[int, GroupWrite]]] = {}  # by group; later turns have overtaken them
+        self.lateness: random.Random | None = None  # None: no write is late
+        self.reached = 0  # the last turn that has left `in_flight`
 
     def form(
         self, group: int, configuration: Configuration, *, recovering: bool = False, version: int = FIRST
@@ -254,15 +261,38 @@ class Disk:
 
     def sync(self, turns: int | None = None) -> int:
         """Make the oldest turns in flight (all if None) durable; returns the newest durable turn, 0 if none was."""
-        newest = 0
+        newest = self.reached if self.late else 0
+        self._catch_up()
         count = len(self.in_flight) if turns is None else turns
         for turn, writes in self.in_flight[:count]:
             for write in writes:
-                self._make_durable(write)
-            newest = turn
+                if write.group in self.late or (self.lateness and self.lateness.random() < LATE_CHANCE):
+                    self.late.setdefault(write.group, []).append((turn, write))
+                else:
+                    self._make_durable(write)
+            newest = self.reached = turn
             self.mark += 1
         del self.in_flight[:count]
         return newest
+
+    @property
+    def has_unsynced(self) -> bool:
+        return bool(self.in_flight or self.late)
+
+    def late_turns(self) -> dict[int, int]:
+        return {group: writes[0][0] for group, writes in self.late.items()}
+
+    def _catch_up(self) -> None:
+        """Some late writes become durable. As in node/storage/bypass.py, a turn may be divided."""
+        for group, writes in list(self.late.items()):
+            assert self.lateness is not None
+            count = self.lateness.choice((0, 1, len(writes), len(writes)))
+            for _, write in writes[:count]:
+                self._make_durable(write)
+                self.mark += 1
+            del writes[:count]
+            if not writes:
+                del self.late[group]
 
     def _make_durable(self, write: GroupWrite) -> None:
         image = self.durable[write.group]
@@ -278,6 +308,7 @@ class Disk:
         """The power goes: of the turns in flight the oldest `kept` had made it."""
         self.sync(kept)
         self.in_flight.clear()
+        self.late.clear()
         self.images = {group: image.copy() for group, image in self.durable.items()}
 
     @property

@@ -13,6 +13,7 @@ from itertools import combinations
 from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
 from tests.sim.fanout import WideFanout
+from tests.sim.faults.late_writes import LateWrites
 from tests.sim.features.dedup_window import DedupLimits
 from tests.sim.features.delivery_limits import DeliveryLimits
 from tests.sim.features.key_order import KeyOrder
@@ -156,6 +157,7 @@ FEATURES: dict[str, Row] = {
     "full disks": Row(0.15, "full disk"),
     "slow nodes": Row(0.15, "slow nodes"),
     "cold disks": Row(0.25, "cold reads"),
+    "late writes": Row(0.1, "overtaken writes"),
     "small memory": Row(0.1, "memory alarms ended by their remedy"),
     "lasting faults": Row(0.12, "lasting faults"),
     # The rest counts for no pair. Most are traits of `Run`.
@@ -231,6 +233,8 @@ def staged(seed: int, names: Set[str]) -> Run:
     run.parts += _of_operators(run, rng, names)
     if "small memory" in names:
         run.parts.append(SmallMemory(run, random.Random(f"memory of {seed}")))
+    if "late writes" in names:
+        run.parts.append(LateWrites(run))
     shift_ms = TOUR_SHIFT_MS if "tour" in names and not run.is_upgraded else 0
     run.parts.append(Play(run, ms=PLAY_MS * slowness - shift_ms, quiet_ms=quiet_ms + shift_ms))
     return run

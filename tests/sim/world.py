@@ -7,7 +7,7 @@ implement the store's interface, links carry the real envelopes. The same seed g
 import heapq
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Protocol
@@ -38,7 +38,7 @@ class Process(Protocol):
     def has_pending_work(self) -> bool: ...
     def broadcast_if_stalled(self, now_ms: int) -> bool: ...
     def flush(self, now_ms: int) -> Any: ...
-    def persisted(self, number: int) -> None: ...
+    def persisted(self, number: int, late_turns: Mapping[int, int]) -> None: ...
     def peer_up(self, node: int, boot: int, version: int) -> None: ...
     def peer_down(self, node: int, *, refused: bool) -> None: ...
 
@@ -310,7 +310,7 @@ class World:
             if sim.process is not None:
                 action()
         self.wake(sim)
-        if sim.disk.in_flight and not sim.syncing:
+        if sim.disk.has_unsynced and not sim.syncing:
             self._plan_sync(sim)
 
     def _tick(self, sim: SimNode, boot: int) -> None:
@@ -429,16 +429,16 @@ class World:
         sim = self.machines[node]
         self.note(f"n{node}", "disk stalls" if is_stalled else "disk goes on")
         sim.is_disk_stalled = is_stalled
-        if not is_stalled and sim.process is not None and sim.disk.in_flight and not sim.syncing:
+        if not is_stalled and sim.process is not None and sim.disk.has_unsynced and not sim.syncing:
             self._plan_sync(sim)
 
     def synced(self, sim: SimNode, number: int) -> None:
         """The turns up to `number` are durable, as far as the process knows."""
         self.note(f"n{sim.id}", "synced", number)
         assert sim.process is not None
-        sim.process.persisted(number)
+        sim.process.persisted(number, sim.disk.late_turns())
         self.wake(sim)
-        if sim.disk.in_flight:
+        if sim.disk.has_unsynced:
             self._plan_sync(sim)
 
     def sync_failed(self, sim: SimNode, count: int) -> None:

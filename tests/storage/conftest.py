@@ -1,7 +1,7 @@
 """A store in a temporary directory, with a writer and a loop that runs when the test says so."""
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -41,7 +41,7 @@ def finish(journal: Journal, body: Body, writes: Sequence[GroupWrite]) -> list[J
 
 
 class Harness:
-    """A store, its writer, and its loop."""
+    """A store, its writer, and its loop. `durable` has the last turn that is wholly durable, for each report."""
 
     def __init__(
         self,
@@ -57,14 +57,17 @@ class Harness:
         )
         self.store = LmdbStore(self.environment, cache_bytes_max)
         self.durable: list[int] = []
+        self.reached = 0
+        self.late_turns: Mapping[int, int] = {}
         self.failures: list[Exception] = []
         self._options = {"cache_bytes_max": cache_bytes_max, "segment_bytes": segment_bytes}
         self._number = 0
         self.loop = asyncio.new_event_loop()
         self.writer = Writer(self.store, self.loop, self._on_durable, self._on_failure)
 
-    def _on_durable(self, number: int) -> None:
-        self.durable.append(number)
+    def _on_durable(self, number: int, late_turns: Mapping[int, int]) -> None:
+        self.reached, self.late_turns = number, late_turns
+        self.durable.append(min([number, *[turn - 1 for turn in late_turns.values()]]))
         self.loop.stop()
 
     def _on_failure(self, error: Exception) -> None:
@@ -90,11 +93,18 @@ class Harness:
 
     def write(self, *writes: GroupWrite) -> None:
         """Note, write, and wait until it is durable."""
+        self.wait_for(self.submit(*writes))
+
+    def submit(self, *writes: GroupWrite) -> int:
+        """Note and write. Returns the number of the turn."""
         turn = list(writes)
         self.store.note(turn)
-        number = self._number = self._number + 1
-        self.writer.submit(number, turn)
-        while not self.failures and (not self.durable or self.durable[-1] < number):
+        self._number += 1
+        self.writer.submit(self._number, turn)
+        return self._number
+
+    def wait_for(self, number: int) -> None:
+        while not self.failures and (self.durable[-1] if self.durable else 0) < number:
             self.wait()
 
     def close(self) -> None:

@@ -40,7 +40,7 @@ def test_records_of_a_segment_are_merged_to_their_last_state() -> None:
         write.checkpoint, write.checkpoint_rows = snapshot(turn), [(b"a", b"%d" % turn), (b"b", None)]
         journal.add(write, segment=0)
     (delta,) = journal.taken()
-    assert (delta.segment, delta.sequence, delta.writes) == (0, 100, 100)
+    assert (delta.segment, delta.sequence, delta.groups[1].writes) == (0, 100, 100)
     group = delta.groups[1]
     assert list(group.entries) == list(range(1, 101))
     assert (group.hard_state, group.snapshot) == (HardState(1, 1, 100), snapshot(100))

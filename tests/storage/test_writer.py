@@ -17,7 +17,12 @@ def test_watcher_is_called_once_when_a_turn_is_written(tmp_path: Path) -> None:
     async def write_two_turns(store: LmdbStore) -> None:
         durable: asyncio.Queue[object] = asyncio.Queue()
         with closing(
-            Writer(store, asyncio.get_running_loop(), durable.put_nowait, durable.put_nowait)
+            Writer(
+                store,
+                asyncio.get_running_loop(),
+                lambda number, _: durable.put_nowait(number),
+                durable.put_nowait,
+            )
         ) as writer:
             writer.watch(lambda: unwritten.append(writer.unwritten_bytes))
             for number in (1, 2):

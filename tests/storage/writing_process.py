@@ -35,7 +35,7 @@ def main() -> None:
     loop = asyncio.new_event_loop()
     number = durable = store.view(1).last_index()
 
-    def on_durable(reached: int) -> None:
+    def on_durable(reached: int, _: object) -> None:
         nonlocal durable
         durable = reached
         os.write(1, b"durable %d\n" % reached)

@@ -67,7 +67,7 @@ class MetadataMachine(MetadataParts):
     """
 
     version: int = NEWEST
-    is_save_due = is_counting = False  # only commands change the state
+    is_save_due = is_counting = is_retaining = False  # only commands change the state
     relayed: Container[int] = ()  # every node has a replica
 
     def __init__(self, local_node: int) -> None:

@@ -122,6 +122,8 @@ class Engine:
         starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         unsaved_lanes: how many more lanes there are than at the last checkpoint.
+        retained_surplus_bytes: by how much the bytes that streams have lately taken exceed `RETAINED_SHARE_MIN` of the
+            entries. It is not replicated.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued_count`, once for each queue.
         published: the new messages since `QueueMachine.take_traffic`.
@@ -138,7 +140,7 @@ class Engine:
         self.settled: defaultdict[int, int] = defaultdict(int)
         self.version = self.incarnation = self.queue_changes = 0
         self.now = 0
-        self.slices_left = 0
+        self.slices_left = self.retained_surplus_bytes = 0
         self.fanout_applied_offset = -1
         self.has_refused_messages = False
         self.transaction_settles: tuple[int, set[tuple[int, ...]]] | None = None

@@ -71,6 +71,9 @@ UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
 UNSAVED_CONSUMERS_MAX = 4_096
 """The same for consumers that have left, of which one command can remove thousands."""
+RETAINED_SHARE_MIN = 0.75
+RETAINED_SURPLUS_BYTES_MIN = 256 << 10
+"""A machine `is_retaining` when streams have taken so much more than that share of its last entries."""
 
 S = TypeVar("S")
 
@@ -122,7 +125,7 @@ class QueueMachine:
         self.backfill_pending = self._engine.backfill_pending
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.with_many_names = self._engine.with_many_names
-        self.is_save_due = False
+        self.is_save_due = self.is_retaining = False
         self._finish_entry()
 
     @property
@@ -188,7 +191,7 @@ class QueueMachine:
             yield from engine.end_entry()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()
-        return self._finish_entry()
+        return self._finish_entry(len(data))
 
     def origin_gone(self, meta: ApplyContext) -> list[QueueEffect]:
         return finish(self.origin_gone_in_steps(meta))
@@ -212,9 +215,13 @@ class QueueMachine:
                 part.rolled_back(now)
             self.changes += 1
 
-    def _finish_entry(self) -> list[QueueEffect]:
+    def _finish_entry(self, entry_bytes: int = 0) -> list[QueueEffect]:
         engine = self._engine
         self.changes += 1
+        if engine.retained_surplus_bytes:
+            surplus_bytes = engine.retained_surplus_bytes - int(RETAINED_SHARE_MIN * entry_bytes)
+            engine.retained_surplus_bytes = max(0, min(surplus_bytes, 4 * RETAINED_SURPLUS_BYTES_MIN))
+            self.is_retaining = surplus_bytes >= RETAINED_SURPLUS_BYTES_MIN
         if engine.starved_queues:
             engine.recall_read_ahead()
         if engine.retimed:

@@ -13,6 +13,12 @@ SIZE_LIMIT_DIVISOR: Final = 1024
 """An extent with bodies of different sizes can only go as a whole. It takes at most this part of the size limit."""
 HEADER_BUDGET_BYTES_MIN = 256 << 10
 """What a stream's messages have beside their bodies may take as much as its size limit again, and at least this."""
+LONG_LIVED_BYTES_MIN = 64 << 20
+"""With a lower size limit, the messages of a busy stream are gone before a store's journal would pass them on."""
+
+
+def is_long_lived(settings: Settings) -> bool:
+    return not 0 <= settings.bytes_max < LONG_LIVED_BYTES_MIN
 
 
 def uneven_extent_bytes_max(settings: Settings) -> int:

@@ -48,7 +48,7 @@ A shorter file is taken for damaged, so a larger size needs a new format.
 FILL_BYTES = 1 << 20
 """A new file is filled in writes of this size."""
 BUFFER_BYTES = 8 << 20
-"""Memory that is kept for records. A larger one takes several writes. Most are below the writer's RECORD_BYTES_MAX."""
+"""Memory that is kept for records. A larger one takes several writes. Most are below `RECORD_BYTES_MAX`."""
 SEGMENT_ENTRIES_MAX = 6000
 """Entries and checkpoint rows in a segment. Each takes about 400 bytes of memory, so all of them take about 24 MB."""
 
@@ -65,6 +65,7 @@ class Journal:
         flushed: sequence that LMDB has reached. Only records above it count.
         promised: sequence of a record that is known to have been durable. The journal must have this record, unless it
             is flushed.
+        direct_commits: how many transactions LMDB has that bypassed the journal. No receipt may name more.
         is_new: the directory has no journal of this format yet. Otherwise each file must be there.
         sync: False only in tests.
         segment_bytes: usual size of a file. A larger record makes its file larger for a while.
@@ -89,6 +90,7 @@ class Journal:
         seed: bytes,
         flushed: int,
         promised: int = 0,
+        direct_commits: int = 0,
         is_new: bool,
         sync: bool = True,
         segment_bytes: int = SEGMENT_BYTES,
@@ -97,6 +99,7 @@ class Journal:
         self._checksum_seed = seed
         self._flushed_sequence = self.sequence = self.mark = flushed
         self._known_durable_sequence = promised
+        self._direct_commits = direct_commits
         self._segment_bytes = segment_bytes
         self._write_fds: list[int] = []  # to append
         self._read_fds: list[int] = []
@@ -327,6 +330,8 @@ class Journal:
             except OSError as error:
                 raise unreadable(self._directory / f"journal.{segment}", error) from error
         records = scan.records(self._known_durable_sequence)
+        if not all(map(self._continues_lmdb, records)):
+            raise damaged(self._directory, "data.mdb lacks a transaction for which the journal has a receipt")
         self.sequence = self.mark = self._flushed_sequence + len(records)
         return records
 
@@ -341,10 +346,11 @@ class Journal:
                 ] > self._flushed_sequence:
                     writes = record.decode(data, at, lengths[1], segment, checks_rows=False)
                     found[lengths[0]] = ReplayedRecord(lengths[0], segment, writes or [])
-        return [
-            found[each]
-            for each in itertools.takewhile(found.__contains__, itertools.count(self._flushed_sequence + 1))
-        ]
+        sequences = itertools.takewhile(found.__contains__, itertools.count(self._flushed_sequence + 1))
+        return list(itertools.takewhile(self._continues_lmdb, map(found.__getitem__, sequences)))
+
+    def _continues_lmdb(self, replayed: ReplayedRecord) -> bool:
+        return record.receipted_commits(replayed.writes) <= self._direct_commits
 
     def begin(self, sequence: int) -> None:
         """Begin an empty journal after all records were flushed. The next record has the number after `sequence`."""

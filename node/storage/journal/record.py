@@ -21,6 +21,8 @@ from node.storage.checksum import checksum, checksum_of_joined, matches
 from node.storage.lmdb import schema
 
 MAGIC = b"wjr1"
+RECORD_BYTES_MAX = 1 << 20
+"""Turns are joined until they have this many bytes of values. A single turn is never divided."""
 READ_CHUNK_BYTES = 16 * schema.PIECE_BYTES_MAX
 """A larger row is read in portions, so that it is not in memory twice. Each is a whole number of LMDB's pieces."""
 
@@ -34,6 +36,8 @@ NO_VALUE = 0xFFFFFFFF
 REPLACED_BIT = 1 << 63
 """Marks an index of `GroupWrite.replaced` among the trims. An older release replays the journal before it finds that
 it must stop. It has no row of such a number, and so deletes nothing."""
+RECEIPT_BIT = 1 << 62
+"""Marks the number of a `receipt` among the replaced indexes. No row has such a number either."""
 
 _WRITE_HEADER = struct.Struct(">IB")  # group, which fields follow
 _INDEX = struct.Struct(">Q")
@@ -67,7 +71,10 @@ class RowLocation(NamedTuple):
 
 @dataclass(slots=True)
 class Journaled:
-    """A write in the journal, with the locations of its rows. Its entries and live rows may be missing from `write`."""
+    """A write in the journal, with the locations of its rows. Its entries and live rows may be missing from `write`.
+
+    A write that has bypassed the journal has no locations.
+    """
 
     write: GroupWrite
     entries: list[RowLocation]
@@ -82,6 +89,23 @@ class Body:
     meta_bytes: int
     rows: list[bytes]
     length: int
+
+
+def write_bytes(write: GroupWrite) -> int:
+    """The bytes of its values."""
+    size = sum(len(entry.data) for entry in write.entries) + sum(len(entry.data) for entry in write.live_rows)
+    size += sum(map(len, write.install_rows.blocks))
+    return size + sum(len(value) for _, value in write.checkpoint_rows if value is not None)
+
+
+def receipt(group: int, commits: int) -> GroupWrite:
+    """A write that changes nothing, and says that LMDB has committed so many direct transactions (bypass.py)."""
+    return GroupWrite(group, replaced=(RECEIPT_BIT | commits,))
+
+
+def receipted_commits(writes: Iterable[Journaled]) -> int:
+    """The number in the `receipt` among the writes of a record; 0 if there is none."""
+    return max([0, *[index - RECEIPT_BIT for each in writes for index in each.write.replaced]])
 
 
 def encode(writes: Iterable[GroupWrite]) -> Body:

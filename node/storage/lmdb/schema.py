@@ -127,6 +127,14 @@ def encode_entry(group: int, entry: Entry) -> tuple[bytes, bytes]:
     return _CHECKSUM.pack(checksum(_CHECKSUM_SEED.pack(group, entry.index), head, data)) + head, data
 
 
+def entry_pieces(group: int, entry: Entry) -> Iterator[Buffer]:
+    """The row of an entry, cut into the pieces for its keys."""
+    head, data = encode_entry(group, entry)
+    view, first_bytes = memoryview(data), PIECE_BYTES_MAX - len(head)
+    yield head + view[:first_bytes]
+    yield from split(view[first_bytes:])
+
+
 def split(data: Buffer) -> Iterator[Buffer]:
     """Cut a value into the pieces for its keys. They are views, so nothing is copied."""
     view = memoryview(data)

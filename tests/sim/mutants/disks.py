@@ -6,6 +6,7 @@ import pytest
 
 from cluster.interfaces import RepairPending
 from cluster.membership import bootstrap
+from cluster.multiraft.open_turn import OpenTurn
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
@@ -112,6 +113,22 @@ def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:
     patch.setattr(CatchUpThrottle, "step", step)
 
 
+def late_write_counts_as_durable(patch: Patch) -> None:
+    """A group goes on with the turn, although its own write has been overtaken."""
+    patch.setattr(Disk, "late_turns", lambda disk: {})
+
+
+def overtaken_work_is_forgotten(patch: Patch) -> None:
+    """What waits for a late write is not looked at again."""
+    original = OpenTurn.note_late
+
+    def note_late(turn: OpenTurn, reached: int, late_turns: Any) -> None:
+        turn.overtaken = []
+        original(turn, reached, late_turns)
+
+    patch.setattr(OpenTurn, "note_late", note_late)
+
+
 MUTANTS: list[tuple[Mutant, int]] = [
     (empty_disk_is_taken_for_a_new_one, 5),
     (recovery_ends_with_a_batch_of_an_earlier_process, 11),
@@ -123,4 +140,5 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (full_disk_acknowledges_what_it_declines, 14),
 ]
 """The mutants, each with a seed that once detected it."""
+LATE_WRITE_MUTANTS = [(late_write_counts_as_durable, 1), (overtaken_work_is_forgotten, 1)]
 OLDER_DISK_MUTANTS = [(older_disk_goes_unnoticed, 1)]

@@ -80,7 +80,7 @@ def turns_are_durable_when_they_are_handed_over(patch: Patch) -> None:
     def carry_out(world: Any, sim: Any, turn: Any) -> None:
         original(world, sim, turn)
         if sim.process is not None and turn.writes:
-            sim.process.persisted(turn.number)
+            sim.process.persisted(turn.number, {})
 
     patch.setattr(World, "carry_out", carry_out)
 

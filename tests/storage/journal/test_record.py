@@ -137,7 +137,7 @@ def test_the_compiled_codec_overlooks_no_field() -> None:
         {"live_rows": rows},
         {"replaced": (1,)},
     ]
-    assert {"group"}.union(*alone) == {field.name for field in fields(GroupWrite)}
+    assert {"group", "is_retained"}.union(*alone) == {field.name for field in fields(GroupWrite)}
     group_writes = [GroupWrite(1, **changes) for changes in alone]
     assert codec.encode(group_writes) == record.encode(group_writes)
 

@@ -12,7 +12,7 @@ from node.broker.queues.handlers.admission import (
     split_by_times,
     without_duplicates,
 )
-from node.broker.queues.retention import uneven_extent_bytes_max
+from node.broker.queues.retention import is_long_lived, uneven_extent_bytes_max
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -47,6 +47,10 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
     now, runs = engine.now, [run]
     heads = records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
     head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
+    if is_long_lived(queue.settings):
+        engine.retained_surplus_bytes += (
+            sum(sizes[run[FIRST] : run[FIRST] + run[COUNT]]) + head_bytes * run[COUNT]
+        )
     if stream.incarnation != engine.incarnation:
         _begin_incarnation(queue, stream, engine)
     if options is not None and options.dedup_ids:
