@@ -308,8 +308,17 @@ def private_bytes(pid: int) -> int:
 
 def written_bytes(pid: int) -> int:
     """Bytes that a process has caused to be written to disk."""
+    return _io_count(pid, "write_bytes")
+
+
+def read_bytes(pid: int) -> int:
+    """Bytes that a process has caused to be read from disk. What the page cache had is not among them."""
+    return _io_count(pid, "read_bytes")
+
+
+def _io_count(pid: int, name: str) -> int:
     lines = dict(line.split(": ") for line in Path(f"/proc/{pid}/io").read_text().splitlines())
-    return int(lines["write_bytes"])
+    return int(lines[name])
 
 
 def folder_bytes(folder: Path) -> int:

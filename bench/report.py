@@ -29,6 +29,8 @@ FIGURES = {
     "core_percent": "CPU, % of a core",
     "cpu_us": "CPU, µs a message",
     "idle_percent": "of it on the other nodes, %",
+    "disk_written": "bytes written to a disk, for each byte of a body",
+    "disk_read": "bytes read from a disk, for each byte of a body",
     "peak_mib": "most memory, MiB",
     "grown_mib": "of which new, MiB",
 }

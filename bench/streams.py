@@ -8,7 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from bench import generator, report
-from bench.clusters import WARREN, Cluster, Warren
+from bench.clusters import WARREN, Cluster, Warren, read_bytes, written_bytes
 from bench.comparison import OVERTIME_S_MAX, Results, Series, in_turns, progress_line
 from bench.generator import Figures, LoadError, Settings
 from bench.rabbitmq import RabbitMq
@@ -35,7 +35,7 @@ PHASES = ("writing", "replaying")
 SHARED_PHASE = "ten readers on three nodes"
 SHARED_READERS = 10
 """They replay one stream at once, on the stream port. Their rate is that of all together."""
-FIGURES = ("rate", "cpu_us", "idle_percent")
+FIGURES = ("rate", "cpu_us", "idle_percent", "disk_written", "disk_read")
 REPLAY_S_MAX = 1.5
 """No further replay begins after so long, or after the time of a round."""
 
@@ -102,13 +102,16 @@ def write_and_replay(contender: Contender, messages: Settings, plan: Plan) -> Fi
     generator.run("setup", cluster.hosts, declared)
     try:
         writing: Settings = {"consumers": 0, "seconds": plan.seconds, "warmup": plan.warmup}
+        before = _disk_traffic(cluster)
         written = generator.run("traffic", hosts, writing | settings)
         if not 0 < written["confirmed"] == written["published"]:
             raise LoadError(f"{written['confirmed']:,.0f} of {written['published']:,.0f} were confirmed")
+        body_bytes = written["confirmed"] * int(messages["size"])
+        disk = {name: (total - before[name]) / body_bytes for name, total in _disk_traffic(cluster).items()}
         replays = partial(
             _replay_for, min(plan.seconds, REPLAY_S_MAX), hosts, count=int(written["confirmed"])
         )
-        figures = _figures("writing", [written]) | _figures("replaying", replays(settings))
+        figures = _figures("writing", [written]) | disk | _figures("replaying", replays(settings))
         if contender.is_on_stream_port:
             figures |= _figures(SHARED_PHASE, replays(settings | {"consumers": SHARED_READERS}))
             # Last, so that what the nodes do after a write does not count.
@@ -121,6 +124,13 @@ def write_and_replay(contender: Contender, messages: Settings, plan: Plan) -> Fi
         return figures
     finally:
         generator.run("teardown", cluster.hosts, declared)
+
+
+def _disk_traffic(cluster: Cluster) -> Figures:
+    """The bytes so far of the mean node, each of which has a replica. They are unknown if somebody else runs it."""
+    meters = {"writing_disk_written": written_bytes, "writing_disk_read": read_bytes}
+    pids = cluster.pids()
+    return {name: sum(map(meter, pids)) / len(pids) for name, meter in meters.items() if pids}
 
 
 def _replay_for(seconds: float, hosts: list[str], settings: Settings, *, count: int) -> list[Figures]:

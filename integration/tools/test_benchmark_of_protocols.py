@@ -49,6 +49,7 @@ def test_what_is_confirmed_on_the_stream_port_is_replayed(warren: Warren, title:
     found = streams.write_and_replay(streams.on_stream_port(warren), messages, Plan(1, 0.0, 0.0))
     phases = (*streams.PHASES, streams.SHARED_PHASE)
     assert found.pop("replaying_idle_percent") == pytest.approx(0, abs=1e-6)  # there is no other node
+    assert found.pop("writing_disk_written") > 1 and found.pop("writing_disk_read") >= 0
     assert set(found) == {f"{phase}_{figure}" for phase in phases for figure in ("rate", "cpu_us")}
     assert min(found.values()) > 0
 
