@@ -4,7 +4,7 @@
 cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int8_t, uint8_t
-from libc.string cimport memchr, memcpy, memmove, strlen
+from libc.string cimport memchr, memcpy, strlen
 
 import zlib
 
@@ -171,10 +171,10 @@ cdef int put_headers(Buffer out, Span table, Span filter_value, Span message, Sp
 def pack_frames(bytes data not None, int64_t offset, int64_t frame_max, target):
     cdef Span whole = span_of(data), frame
     cdef Packer packer = Packer(target)
-    cdef Buffer out = packer.out, ids = Buffer()
+    cdef Buffer out = packer.out, ids = Buffer(), full
     cdef int version, publisher_id = target.publisher_id
     cdef bint is_named = target.is_named
-    cdef int64_t pos, start, count = 0
+    cdef int64_t pos, start, more, count = 0
     cdef Ids seen = Ids(False, 0)
     cdef Entry entry
     cdef list runs = []
@@ -196,13 +196,19 @@ def pack_frames(bytes data not None, int64_t offset, int64_t frame_max, target):
             start = out.size
             packer.add(entry.message, entry.filter_value)
             if count and out.size > RUN_BYTES_MAX:
-                runs.append((packer.args, count, out.data[:start]))
-                memmove(out.data, out.data + start, out.size - start)
-                out.size, count = out.size - start, 0
+                full, out = out, Buffer()
+                packer.out = out
+                out.put(full.data + start, full.size - start)
+                full.size = start
+                runs.append((packer.args, count, full.finish()))
+                count = 0
+            if not count:  # the first record shows by about how much the rest will grow
+                more = (whole.size - offset - pos) // (ID_BYTES + 4 + entry.message.size)
+                out.reserve(out.size + min(out.size * more, RUN_BYTES_MAX))
             count += 1
         offset += frame.size
     if count:
-        runs.append((packer.args, count, out.copy()))
+        runs.append((packer.args, count, out.finish()))
     return runs, ids.copy(), offset
 
 
