@@ -325,6 +325,9 @@ cdef int section_code(Span data, int64_t pos, int64_t* value_at) except -1:
     """The descriptor of the section at `pos`, which is within the data. 0: it is no section."""
     cdef Value descriptor = data.at + pos + 1
     cdef Span name
+    if data.size - pos > 3 and get16(data.at + pos) == 0x0053:  # a small number, as nearly all clients write it
+        value_at[0] = pos + 3
+        return descriptor[1] if HEADER <= descriptor[1] <= FOOTER else 0
     value_at[0] = checked_end(data.at, pos + 1, data.size, 0)
     if data.at[pos] != 0 or not 0 <= value_at[0] < data.size:
         return 0

@@ -296,18 +296,61 @@ cdef inline bint put_message(Buffer out, Buffer scratch, const uint8_t* record) 
     """The compiled `message_at`, for a record that `record_end` has passed. False leaves it to that."""
     cdef const uint8_t* head = record + 8
     cdef int64_t head_bytes = get32(record)
+    cdef Span original, body = span(head + head_bytes, get32(record + 4))
     cdef Stored stored
     cdef Layout sections
     if head_bytes >= 2 and head[0] == 0 and head_bytes == 2 + head[1] + HEADER_BYTES_MIN:
-        out.put(b"\x00\x53\x75", 3)
-        out.sized(BINARY, span(head + head_bytes, get32(record + 4)))
+        put_data_section(out, body)
         return True
+    original = original_without_mode(head, head_bytes)
+    if original.at != NULL:
+        return restore_body(out, original, body)
     if not read_stored(record, &stored):
         return False
     if stored.original.at != NULL:
-        if stored.properties[BASIC_DELIVERY_MODE].at == NULL:
-            return restore_body(out, stored.original, stored.body)
         read_layout(stored.original, &sections, None)
         if sections.header != NULL_VALUE:
             return restore_body(out, stored.original, stored.body)
     return write_message(out, scratch, &stored, False, 0)
+
+
+cdef inline int put_data_section(Buffer out, Span body) except -1:
+    """The inverse of `plain_body`."""
+    cdef int64_t front_bytes = 5 if body.size <= 0xFF else 8
+    cdef uint8_t* at = out.take(front_bytes + body.size)
+    if body.size <= 0xFF:
+        put32(at, 0x005375A0)
+        at[4] = <uint8_t> body.size
+    else:
+        put32(at, 0x005375B0)
+        put32(at + 4, body.size)
+    memcpy(at + front_bytes, body.at, body.size)
+    return 0
+
+
+cdef inline Span original_without_mode(const uint8_t* head, int64_t head_bytes) noexcept:
+    """The original of a record that has no delivery mode. Such a record is verbatim, whatever else it has."""
+    cdef int64_t end, value_at, pos = address_size(head, head_bytes)
+    cdef int number, flags
+    cdef Span name, original = NO_SPAN
+    if pos < 0 or head_bytes - pos < HEADER_BYTES_MIN:
+        return NO_SPAN
+    flags = get16(head + pos + 12)
+    if flags & 0x8000 >> BASIC_DELIVERY_MODE or not flags & 0x8000 >> BASIC_HEADERS:
+        return NO_SPAN
+    pos += HEADER_BYTES_MIN
+    for number in range(BASIC_HEADERS):
+        if flags & 0x8000 >> number:
+            pos = skip_shortstr(head, pos, head_bytes)
+    if head_bytes - pos < 4 or get32(head + pos) > head_bytes - pos - 4:
+        return NO_SPAN
+    pos, end = pos + 4, pos + 4 + get32(head + pos)
+    while pos < end:
+        value_at = pos + 1 + head[pos]
+        name = span(head + pos + 1, head[pos])
+        pos = skip_value(head, value_at, end, 1)
+        if pos < 0:
+            return NO_SPAN
+        if equals(name, b"x-amqp10"):  # the last one counts
+            original = longstr_of(head + value_at) if head[value_at] == c"x" else NO_SPAN
+    return original

@@ -7,24 +7,27 @@ cdef extern from *:
     """
     #if defined(__x86_64__) && defined(__GNUC__)
     #include <immintrin.h>
+    #include <string.h>
     #define can_fold() __builtin_cpu_supports("pclmul")
 
-    __attribute__((target("pclmul"))) static void fold(const uint8_t *data, int64_t blocks, uint8_t *into) {
+    __attribute__((target("pclmul"))) static inline __m128i fold_lane(__m128i lane, const __m128i *next) {
         /* x**480 and x**544 modulo the divisor, in zlib's order of bits: for the two halves of a lane */
         const __m128i factors = _mm_set_epi64x(0x1C6E41596, 0x154442BD4);
+        __m128i low = _mm_clmulepi64_si128(lane, factors, 0x00), high = _mm_clmulepi64_si128(lane, factors, 0x11);
+        return _mm_xor_si128(_mm_xor_si128(low, _mm_loadu_si128(next)), high);
+    }
+
+    /* The lanes are no array, because GCC would keep that in memory. */
+    __attribute__((target("pclmul"))) static void fold(const uint8_t *data, int64_t blocks, uint8_t *into) {
         const __m128i *next = (const __m128i *)data;
-        __m128i lanes[4];
-        for (int i = 0; i < 4; i++) lanes[i] = _mm_loadu_si128(next++);
-        lanes[0] = _mm_xor_si128(lanes[0], _mm_cvtsi32_si128(-1)); /* the initial value */
+        __m128i a = _mm_xor_si128(_mm_loadu_si128(next), _mm_cvtsi32_si128(-1)); /* the initial value */
+        __m128i b = _mm_loadu_si128(next + 1), c = _mm_loadu_si128(next + 2), d = _mm_loadu_si128(next + 3);
         while (--blocks > 0) {
-            _Pragma("GCC unroll 4")
-            for (int i = 0; i < 4; i++) {
-                __m128i low = _mm_clmulepi64_si128(lanes[i], factors, 0x00);
-                __m128i high = _mm_clmulepi64_si128(lanes[i], factors, 0x11);
-                lanes[i] = _mm_xor_si128(_mm_xor_si128(low, high), _mm_loadu_si128(next++));
-            }
+            next += 4;
+            a = fold_lane(a, next), b = fold_lane(b, next + 1), c = fold_lane(c, next + 2), d = fold_lane(d, next + 3);
         }
-        for (int i = 0; i < 4; i++) _mm_storeu_si128((__m128i *)into + i, lanes[i]);
+        const __m128i lanes[4] = {a, b, c, d};
+        memcpy(into, lanes, sizeof lanes);
     }
     #else
     #define can_fold() 0
