@@ -158,6 +158,9 @@ class LogStore(Protocol):
     def prefetch(self, group: int, indexes: Iterable[int]) -> None:
         """These entries will be read soon, but not those behind them. A warm store does not look at the indexes."""
 
+    def release_entry(self, group: int, index: int) -> None:
+        """An entry that was read from the disk will not be read again soon, so no cache needs to keep it."""
+
     def entry(self, group: int, index: int) -> Entry:
         """The whole entry of a row that `data` would find."""
 

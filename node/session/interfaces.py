@@ -183,6 +183,9 @@ class NodeInterface(Protocol):
     def entry_nowait(self, group: int, index: int) -> Entry:
         """Like `entry_data`, with the time of the entry."""
 
+    def release_entry(self, group: int, index: int) -> None:
+        """See `LogStore.release_entry`."""
+
     def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
         """For a shard in `relayed`: bytes that hold the records of a slice, the offset of the first, and its `due_ms`.
 

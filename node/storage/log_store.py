@@ -172,6 +172,9 @@ class LmdbStore:
         if self.prefetcher.is_cold:
             self.prefetcher.request_scattered(group, indexes)
 
+    def release_entry(self, group: int, index: int) -> None:
+        self._read_cache.drop(group, index)
+
     def time(self, group: int, index: int) -> int:
         """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
         ts = self._timestamp_cache.get((group, index))

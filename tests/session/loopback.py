@@ -196,6 +196,9 @@ class Loopback:
             raise self.damaged[group] if (group, index) in self.entries else LostEntry
         return self.entries[group, index]
 
+    def release_entry(self, group: int, index: int) -> None:
+        """Nothing is cached."""
+
     def entry_nowait(self, group: int, index: int) -> Entry:
         data = self.entry_data(group, index)
         return Entry(index, 0, EntryKind.BATCH, self.entry_times[group, index], data)

@@ -379,6 +379,9 @@ class Disk:
         except (KeyError, DamagedRow):
             return b""
 
+    def release_entry(self, group: int, index: int) -> None:
+        """It has no cache."""
+
     def prefetch(self, group: int, indexes: Iterable[int]) -> None:
         """It is only a hint."""
 

@@ -180,3 +180,11 @@ def test_scattered_entries_are_requested_together_and_bring_no_others(reader: Re
     assert [(window.key[1], window.stop) for window in cold._windows] == [
         (each, each + 1) for each in indexes
     ]
+
+
+def test_released_entry_is_read_from_the_store_again(reader: Reader) -> None:
+    first = reader.read(IN_LOG, 3)
+    assert reader.read(IN_LOG, 3).data is first.data
+    reader.store.release_entry(IN_LOG, 3)
+    again = reader.read(IN_LOG, 3)
+    assert again == first and again.data is not first.data

@@ -97,7 +97,9 @@ class Subscription(Handle):
             self.credit -= 1
             shared.held_bytes -= sum(map(len, self._held_frames[0]))
             shared.chunks += self._held_frames.popleft()
-        shared.events.append(Request(self, CREDIT_GRANTED))
+        granted = Request(self, CREDIT_GRANTED)
+        if shared.events[-1:] != [granted]:  # clients send a frame for each chunk
+            shared.events.append(granted)
 
     def send_consumer_update(self, is_active: bool) -> None:
         """Send ConsumerUpdate. A member that becomes inactive gets no more of its held chunks."""

@@ -133,6 +133,9 @@ class SubscriptionChannel(StreamChannel):
         reader, locator = self.reader, self.session.context.locator
         assert reader is not None, "deliveries follow `begin`"
         chunks = self.wire.build_chunks(data, offset, piece.count)
+        # Once most of an entry is sent, the next one gets its memory, which is still in the processor's cache.
+        if 2 * sum([len(each.entries) for each in chunks]) >= len(data):
+            self.session.node.release_entry(reader.group, piece.index)
         locator.chunks.keep(
             reader.uid,
             self.key_of(reader, piece),
