@@ -9,8 +9,8 @@ import pytest
 from node.message.codec import are_records
 from node.message.content_header import header_fields, with_header_fields
 from node.message.field_types import encode_longstr
-from node.message.properties import BasicProperties
-from node.message.records import Record, pack_record, read_record, stored_form
+from node.message.properties import BasicProperties, encode_header
+from node.message.records import Record, joined_record, pack_record, read_record, stored_form
 from node.protocols.amqp10.wire import codec as amqp10_codec
 from node.protocols.amqp10.wire.from_record import from_record, stored_at
 from node.protocols.amqp10.wire.sections import (
@@ -203,3 +203,16 @@ def test_a_chunk_keeps_none_of_the_space_that_was_reserved_for_it() -> None:
         assert tracemalloc.get_traced_memory()[0] < 10_000
     finally:
         tracemalloc.stop()
+
+
+@pytest.mark.parametrize("tags", ["xx", "xS", "Sx"])
+def test_the_last_of_two_originals_counts(tags: str) -> None:
+    """A client of another protocol can send any table."""
+    fields = [
+        (b"x-amqp10", tag.encode() + encode_longstr(b"\0\x53\x77\x50%c" % at)) for at, tag in enumerate(tags)
+    ]
+    header = with_header_fields(
+        encode_header(0, BasicProperties(content_type="t", content_encoding="e")), fields
+    )
+    message = read(joined_record(b"\0\1s", header[12:], b""))
+    assert (message == b"\0\x53\x77\x50\1") is tags.endswith("x")
