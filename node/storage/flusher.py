@@ -129,7 +129,10 @@ class Flusher:
                 self._wake.notify()
 
     def write_directly(self, delta: Delta) -> Future[bool]:
-        """Write a delta that the journal lacks, one at a time. The result says whether LMDB has committed it."""
+        """Write a delta that the journal lacks, one at a time. The result says whether LMDB has committed it.
+
+        It is an exception if nobody knows that.
+        """
         result = Future[bool]()
         with self._lock:
             if self._is_aborted:
@@ -185,6 +188,9 @@ class Flusher:
                     self.shrinker.step()
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more
             self._on_failure(error)
+            if self._direct is not None:
+                self._direct[1].set_exception(error)
+                self._direct = None
         finally:
             self.abandon()
             self._end_direct_write(is_committed=False)
@@ -197,7 +203,7 @@ class Flusher:
         except Exception as error:
             if not lmdb_lacks_space(error, self._store_directory):
                 raise
-            self._space.refresh()
+            self._space.refresh()  # it raises if the commit has failed so late that it may be on the disk
             self._end_direct_write(is_committed=False)
         else:
             self._end_direct_write(is_committed=True)

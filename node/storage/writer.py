@@ -272,7 +272,10 @@ class Writer:
         """It waits for the result only when the writer closes."""
         if self._direct_write is not None:
             (delta, result), self._direct_write = self._direct_write, None
-            self._bypass.on_written(delta, is_committed=result.result())
+            try:
+                self._bypass.on_written(delta, is_committed=result.result())
+            except Exception as error:  # noqa: BLE001 - as above
+                self._fail(error)
             self._begin_append()
 
     def _fail(self, error: Exception) -> None:

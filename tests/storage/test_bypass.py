@@ -180,14 +180,21 @@ def test_full_disk_closes_the_paths(node: Harness) -> None:
     assert not any(is_bypassed(node, next_write(node)) for _ in range(15))
 
 
-def test_failed_transaction_is_never_reported(node: Harness, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("is_closing", [False, True])
+def test_failed_transaction_is_never_reported(
+    node: Harness, monkeypatch: pytest.MonkeyPatch, is_closing: bool
+) -> None:
+    """It may be on the disk, so the journal must not get its writes either."""
+
     def fail(*_: Any) -> None:
         raise OSError(errno.EIO, os.strerror(errno.EIO))
 
     open_path(node)
     reported = node.durable[-1]
     monkeypatch.setattr(DeltaWriter, "_commit", fail)
-    node.write(next_write(node))
+    number = node.submit(next_write(node))
+    if not is_closing:
+        node.wait_for(number)
     node.close()
     assert len(node.failures) == 1 and node.durable[-1] == reported
 
