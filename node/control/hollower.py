@@ -2,8 +2,9 @@
 
 A round chooses entries, takes a census of their live messages, and reads them one by one. Only reading shows how much
 of an entry is dead. So reading is rationed, and bytes that are freed pay for more of it: a backlog of full entries
-costs little, and the work speeds up with the share of dead bytes. After queues have moved away, a thorough pass
-also replaces entries that are mostly live; see `VacatedSpace`.
+costs little, and the work speeds up with the share of dead bytes. A large entry that streams have just filled is not
+read until it loses messages. After queues have moved away, a thorough pass also replaces entries that are mostly live;
+see `VacatedSpace`.
 """
 
 from collections import deque
@@ -216,6 +217,7 @@ class Hollower(ControlLoop):
                     vacated = VacatedSpace(machine, self._clock.now_ms)
                     self._replicas[gid] = _Replica(group, machine, group.installs, vacated)
                 replica = self._replicas[gid]
+                replica.candidates.mark_examined(machine.stream_share.take_filled_entries())
                 if not group.installing:
                     self._scan_if_vacated(replica, is_source=gid in sources)
                     self._request_trim_checkpoint(replica)

@@ -26,6 +26,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.timer_heap import TimerHeap
+from node.broker.queues.stream_share import StreamShare
 from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
@@ -122,8 +123,6 @@ class Engine:
         starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         unsaved_lanes: how many more lanes there are than at the last checkpoint.
-        retained_surplus_bytes: by how much the bytes that streams have lately taken exceed `RETAINED_SHARE_MIN` of the
-            entries. It is not replicated.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued_count`, once for each queue.
         published: the new messages since `QueueMachine.take_traffic`.
@@ -140,7 +139,8 @@ class Engine:
         self.settled: defaultdict[int, int] = defaultdict(int)
         self.version = self.incarnation = self.queue_changes = 0
         self.now = 0
-        self.slices_left = self.retained_surplus_bytes = 0
+        self.slices_left = 0
+        self.stream_share = StreamShare()
         self.fanout_applied_offset = -1
         self.has_refused_messages = False
         self.transaction_settles: tuple[int, set[tuple[int, ...]]] | None = None

@@ -71,9 +71,6 @@ UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
 UNSAVED_CONSUMERS_MAX = 4_096
 """The same for consumers that have left, of which one command can remove thousands."""
-RETAINED_SHARE_MIN = 0.75
-RETAINED_SURPLUS_BYTES_MIN = 256 << 10
-"""A machine `is_retaining` when streams have taken so much more than that share of its last entries."""
 
 S = TypeVar("S")
 
@@ -125,6 +122,7 @@ class QueueMachine:
         self.backfill_pending = self._engine.backfill_pending
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.with_many_names = self._engine.with_many_names
+        self.stream_share = self._engine.stream_share
         self.is_save_due = self.is_retaining = False
         self._finish_entry()
 
@@ -218,10 +216,8 @@ class QueueMachine:
     def _finish_entry(self, entry_bytes: int = 0) -> list[QueueEffect]:
         engine = self._engine
         self.changes += 1
-        if engine.retained_surplus_bytes:
-            surplus_bytes = engine.retained_surplus_bytes - int(RETAINED_SHARE_MIN * entry_bytes)
-            engine.retained_surplus_bytes = max(0, min(surplus_bytes, 4 * RETAINED_SURPLUS_BYTES_MIN))
-            self.is_retaining = surplus_bytes >= RETAINED_SURPLUS_BYTES_MIN
+        if engine.stream_share.surplus_bytes:
+            self.is_retaining = engine.stream_share.end_entry(entry_bytes)
         if engine.starved_queues:
             engine.recall_read_ahead()
         if engine.retimed:

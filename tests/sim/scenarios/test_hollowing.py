@@ -82,6 +82,17 @@ def test_entry_is_not_rewritten_while_it_drains_but_when_that_stops():
     assert stored_bytes(cluster, 1) < 30_000
 
 
+@pytest.mark.parametrize(("kind", "is_read"), [("stream", False), ("quorum", True)])
+def test_entry_that_a_stream_has_filled_is_not_read_back(kind: str, is_read: bool):
+    cluster = started(1, 1)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "kept", {"x-queue-type": kind}, durable=True)
+    client.amqp.publish(1, "", "kept", bytes(100_000))
+    step(cluster, client, 300)
+    compact(cluster)
+    assert (cluster.cores[1].loops.hollower.read_bytes >= 100_000) == is_read
+
+
 def test_unacked_survivors_of_one_command_become_dead_letters():
     cluster = started(1, 1)
     client = fill(cluster, "busy", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "slow"})

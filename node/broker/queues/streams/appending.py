@@ -48,9 +48,8 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
     heads = records_bytes(data, run[OFFSET]) - sum(sizes) if engine.version >= Behaviour.RELEASE_1_0 else 0
     head_bytes = -(-heads // len(sizes)) if heads > 0 else 0
     if is_long_lived(queue.settings):
-        engine.retained_surplus_bytes += (
-            sum(sizes[run[FIRST] : run[FIRST] + run[COUNT]]) + head_bytes * run[COUNT]
-        )
+        body_bytes = sum(sizes[run[FIRST] : run[FIRST] + run[COUNT]])
+        engine.stream_share.add(run, body_bytes + head_bytes * run[COUNT])
     if stream.incarnation != engine.incarnation:
         _begin_incarnation(queue, stream, engine)
     if options is not None and options.dedup_ids:
