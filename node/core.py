@@ -118,6 +118,7 @@ class NodeCore:
         self.frontend = Frontend(sessions, self)
         self._request_batcher = self.frontend.context.batcher
         self._faults = self.frontend.context.faults
+        self._shared_runs = self.frontend.context.shared_runs
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
             self.host,
@@ -175,6 +176,8 @@ class NodeCore:
         An epoch can end between two turns. Until the sessions have learnt that, their commands end with it: in the
         next epoch, a channel's later messages would be stored without its earlier ones.
         """
+        if group in self._shared_runs.groups:
+            self._shared_runs.submit()
         if group in self.host.open.turn.reset_groups:
             return
         if group <= METADATA_GROUP:
@@ -199,7 +202,12 @@ class NodeCore:
             handle.touch()
 
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
+        self._submit_shared_runs()
         self.host.directory.submit_background(group, parts)
+
+    def _submit_shared_runs(self) -> None:
+        if self._shared_runs.groups:
+            self._shared_runs.submit()
 
     def has_group(self, group: int) -> bool:
         return group in self.host.directory
@@ -232,6 +240,7 @@ class NodeCore:
 
     def query_queue(self, group: int, uid: int, request_id: int) -> None:
         """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
+        self._submit_shared_runs()
         command = commands.probe(request_id, uid)
         if group in self.shards or (
             group in self.relayed and not self.has_version(group, Capability.GATEWAYS)
@@ -242,6 +251,7 @@ class NodeCore:
             self.host.submit(group, command)
 
     def query_stream(self, group: int, uid: int, request_id: int, name: bytes, place: streams.Seek) -> None:
+        self._submit_shared_runs()
         command = streams.query_stream(request_id, uid, name, place)
         if group in self.shards:
             self._queue_queries[request_id] = _Query(
@@ -373,6 +383,7 @@ class NodeCore:
     def tick(self, now_ms: int) -> bool:
         """Run the periodic work. Called every `TICK_MS`, unless it returns True and `plan_tick` says otherwise."""
         host = self.host
+        self._submit_shared_runs()
         host.tick(now_ms)
         try:
             if not host.is_idle_tick:
@@ -415,6 +426,8 @@ class NodeCore:
     def has_pending_work(self) -> bool:
         if self.host.has_pending_work() or self.frontend.has_pending_work() or self._held_answers.is_due:
             return True
+        if self._shared_runs.groups:
+            return True
         for service in self._services:
             if service.is_active and service.has_pending_work():
                 return True
@@ -440,6 +453,8 @@ class NodeCore:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
         host, frontend, loops = self.host, self.frontend, self.loops
         turn, resets, has_more = host.open.turn, [], False
+        self._submit_shared_runs()
+        self._shared_runs.seen = None
         if self._request_batcher.is_batching:
             host.set_clock(now_ms)
             self._request_batcher.send_if_due()
@@ -468,6 +483,7 @@ class NodeCore:
         if host.transients.own.fresh:
             host.transients.own.evict_dead_entries()
         host.close_turn()
+        self._shared_runs.seen = set()
         turn.reset_groups, turn.outputs = resets, outputs
         turn.awaits_commit |= self._request_batcher.is_batching
         turn.more = turn.more or has_more or self._held_answers.is_due

@@ -38,6 +38,7 @@ from node.session.monitoring.sender import BoundedSender
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.router import Router
+from node.session.publishing.shared_runs import SharedRuns
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
@@ -119,6 +120,7 @@ class SessionContext:
         "readers",
         "requests",
         "router",
+        "shared_runs",
         "stalled",
         "stopwatch",
         "stream_names",
@@ -154,6 +156,7 @@ class SessionContext:
             lambda: drop_leftovers(node, sessions, self.router, self.counters),
         )
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
+        self.shared_runs = SharedRuns(self.requests)
         self.gate = gate = ReadGate(sessions, self.outputs)
         self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, sessions, gate)
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
