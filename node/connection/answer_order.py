@@ -31,6 +31,11 @@ class AnswerOrder(Generic[Id, Outcome]):
         self._waiting_ranges: deque[tuple[int, int, list[Id]]] = deque()  # runs: first number, kind, ids
         self._done_ranges: dict[int, tuple[int, Outcome]] = {}  # the last number of a range, by its first
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether some request is not answered."""
+        return self.oldest_seq < self.next_seq
+
     def close(self) -> None:
         """Send no more, and let go of the sender."""
         self._send = lambda *_: None

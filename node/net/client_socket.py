@@ -244,7 +244,7 @@ class ClientSocket(asyncio.Protocol):
     def write(self, chunks: list[bytes]) -> None:
         """Send chunks in order, with one system call where that is possible."""
         if self._transport is not None and not self._is_ending and not self._transport.is_closing():
-            size_bytes = sum(map(len, chunks))
+            size_bytes = len(chunks[0]) if len(chunks) == 1 else sum(map(len, chunks))
             self._sent.total += size_bytes
             self._sent.count += 1
             self._transport.writelines(chunks)

@@ -665,9 +665,8 @@ class Frontend:
                 context.faults.contain(connection, error)
                 chunks = []
             connection.budget_bytes = budget_bytes
-            if conn not in self._sessions:
+            if (session := self._sessions.get(conn)) is None:
                 continue
-            session = self._sessions[conn]
             if chunks:
                 outputs.append(_new(Write, (conn, chunks)))
                 if not session.writable:

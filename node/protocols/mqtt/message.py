@@ -1,5 +1,11 @@
-"""An MQTT message without its payload. Consecutive messages usually share one."""
+"""An MQTT message without its payload. Consecutive messages usually share one.
 
+On their way to a subscriber, messages that differ only in their topics are a run too. Such a run has `topics` beside
+its payloads, which count in place of the topic in its header. In any other run, `topics` is empty.
+"""
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
 from typing import NamedTuple
 
 
@@ -35,3 +41,14 @@ class Header(NamedTuple):
 
     def _waited_s(self, now_ms: int) -> int:
         return max(now_ms - self.published_ms, 0) // 1000 if self.published_ms else 0
+
+
+def split_by_topic(header: Header, topics: Sequence[str]) -> Iterator[tuple[Header, slice]]:
+    """The parts of a run that have one topic each, with their places in it."""
+    start = 0
+    for topic, same in groupby(topics):
+        end = start + len(list(same))
+        yield Header(topic, *header[1:]), slice(start, end)
+        start = end
+    if not topics:
+        yield header, slice(None)

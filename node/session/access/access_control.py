@@ -324,6 +324,12 @@ class ReadableTopics:
             return False
         return self._permissions is None or self._permissions.allows(topic)
 
+    def allows_each(self, topics: Sequence[str]) -> bool:
+        """For the topics of a run, none of which is reserved."""
+        return self.allows(topics[0]) and (
+            self._permissions is None or all(map(self._permissions.allows, topics))
+        )
+
     def allows_system_topic(self, topic: str) -> bool:
         """The same for a reserved topic that this node itself publishes."""
         if self._routes_version != self._session.node.metadata.routes_version:

@@ -55,16 +55,17 @@ class BackPressure:
     Attributes:
         submitted: the node's budget, and who holds it. A client is recorded only while more than half of it is taken,
             so that this costs nothing as long as the groups keep up. `pending_bytes` has all bytes.
+        blocks: the alarm and the full vhosts. Without any, `charge` of no bytes only counts for the publish rate.
         on_room: if it is set, it is called whenever the budget has more room.
     """
 
     __slots__ = (
-        "_blocks",
         "_connected",
         "_connection_bytes_max",
         "_gate",
         "_is_full",
         "_message_cost_bytes",
+        "blocks",
         "full_vhosts",
         "on_room",
         "pending_bytes",
@@ -84,7 +85,7 @@ class BackPressure:
         self._message_cost_bytes = 0  # for the allowance, beside its size
         self.shortage: str | None = None
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
-        self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
+        self.blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
         gate.keep_while(Hold.PENDING_BYTES, lambda each: 2 * each.pending_bytes >= self._connection_bytes_max)
         gate.keep_while(Hold.ALARM, self._is_blocked_publisher)
@@ -97,7 +98,7 @@ class BackPressure:
         """
         if session.has_crashed:
             return False
-        block = self._block_of(session) if published and self._blocks else None
+        block = self._block_of(session) if published and self.blocks else None
         is_spared = session.kind is HTTP_API
         if block is not None and session.publishes_by_credit:
             is_spared = 2 * (block.newcomer_bytes + size_bytes) <= NEWCOMER_BYTES_MAX and session.consumes
@@ -205,9 +206,9 @@ class BackPressure:
         }
         if self.shortage is not None:
             reasons[None] = self.shortage
-        before, self._blocks = self._blocks, {}
+        before, self.blocks = self.blocks, {}
         for key, reason in reasons.items():
-            block = self._blocks[key] = before.get(key) or _PublishBlock(
+            block = self.blocks[key] = before.get(key) or _PublishBlock(
                 reason, max(self._connected, default=0)
             )
             block.reason = reason
@@ -226,9 +227,7 @@ class BackPressure:
 
     def has_alarm(self, session: ClientConnection) -> bool:
         """Whether this client must wait before it publishes more."""
-        return bool(self._blocks) and session.kind is not HTTP_API and self._block_of(session) is not None
+        return bool(self.blocks) and session.kind is not HTTP_API and self._block_of(session) is not None
 
     def _block_of(self, session: ClientConnection) -> _PublishBlock | None:
-        return self._blocks.get(None) or (
-            None if session.kind is HTTP_API else self._blocks.get(session.vhost)
-        )
+        return self.blocks.get(None) or (None if session.kind is HTTP_API else self.blocks.get(session.vhost))

@@ -252,14 +252,18 @@ class ReplyPlan(RoutePlan):
 
 
 class CacheEntry:
-    """A cached plan with its exchange. `count`: messages that went by it and are not in the node's counters yet."""
+    """A cached plan with its exchange. `count`: messages that went by it and are not in the node's counters yet.
 
-    __slots__ = ("count", "exchange", "plan")
+    Whoever keeps an entry must check `is_cached`, and the version of the routes.
+    """
+
+    __slots__ = ("count", "exchange", "is_cached", "plan")
 
     def __init__(self, exchange: str, plan: RoutePlan) -> None:
         self.exchange = exchange
         self.plan = plan
         self.count = 0
+        self.is_cached = True
 
 
 Indexes = dict[bytes, tuple[KeyIndex | Callable[[str], bool], ...] | None]
@@ -314,9 +318,7 @@ class PlanCache:
         return self._by_key
 
     def clear(self) -> None:
-        self.account()
-        self._by_key.clear()
-        self.cheap.clear()
+        self._evict_all()
         self._by_targets.clear()
         self._target_count = 0
         self.indexes.clear()
@@ -338,9 +340,7 @@ class PlanCache:
         if isinstance(plan, ReplyPlan):
             return
         if len(self._by_key) >= PLANS_MAX:
-            self.account()
-            self._by_key.clear()
-            self.cheap.clear()
+            self._evict_all()
         self._by_key[key] = self.cheap[key] = CacheEntry(exchange, plan)
         if plan.is_costly:
             del self.cheap[key]
@@ -349,8 +349,17 @@ class PlanCache:
     def evict(self, key: Hashable) -> None:
         entry = self._by_key.pop(key, None)
         self.cheap.pop(key, None)
-        if entry is not None and entry.count:
-            self._count_published(entry.exchange, entry.plan.uids, entry.count)
+        if entry is not None:
+            entry.is_cached = False
+            if entry.count:
+                self._count_published(entry.exchange, entry.plan.uids, entry.count)
+
+    def _evict_all(self) -> None:
+        self.account()
+        for entry in self._by_key.values():
+            entry.is_cached = False
+        self._by_key.clear()
+        self.cheap.clear()
 
     def to(self, records: Sequence[QueueRecord], inboxes: Sequence[Inbox]) -> RoutePlan:
         """The plan for these queues and inboxes. Only the `Router` may ask for it."""

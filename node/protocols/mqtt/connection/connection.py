@@ -28,7 +28,7 @@ from node.protocols.mqtt.connection.inbound import (
     read_short_acks,
     resolve_alias,
 )
-from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.message import Header, split_by_topic
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.wire import packets
 from node.protocols.mqtt.wire.fields import Reader, read_varint
@@ -139,6 +139,12 @@ class Connection(ProtocolConnection[Event]):
         self.now_ms = self._heartbeats.received_ms = now_ms
         return data[2] << 8 | data[3]
 
+    def answer_repeat(self, packet_id: bytes, now_ms: int) -> None:
+        """The session has taken a PUBLISH by its `PublishLayout`. One with a packet id gets its PUBACK."""
+        self.now_ms = self._heartbeats.received_ms = now_ms
+        if packet_id:
+            self._chunks.append(b"\x40\x02" + packet_id)
+
     # For the session
 
     def accept(
@@ -191,6 +197,7 @@ class Connection(ProtocolConnection[Event]):
         payloads: Sequence[bytes],
         packet_ids: Sequence[int],
         *,
+        topics: Sequence[str] = (),
         qos: int,
         retain: bool,
         is_dup: bool = False,
@@ -207,20 +214,24 @@ class Connection(ProtocolConnection[Event]):
             return 0, ()
         expiry_s = -1 if header.expiry_s < 0 else header.expiry_left_s(now_ms)
         variant = (self.version, qos, retain, is_dup, subscription_ids, expiry_s)
-        pieces, size_bytes, largest_bytes = cached_template(header, payloads, variant)
+        pieces, size_bytes, largest_bytes = cached_template(header, payloads, topics, variant)
         if largest_bytes > self._packet_bytes_max or self._outbound_aliases is not None:
-            data, skipped = encode_publishes(
-                header,
-                payloads,
-                packet_ids,
-                variant,
-                largest_bytes=largest_bytes,
-                packet_bytes_max=self._packet_bytes_max,
-                aliases=self._outbound_aliases,
-            )
-            if data:
-                self._chunks.append(data)
-            return len(data), skipped
+            size_bytes, all_skipped = 0, list[int]()
+            for its_header, part in split_by_topic(header, topics):
+                data, skipped = encode_publishes(
+                    its_header,
+                    payloads[part],
+                    packet_ids[part],
+                    variant,
+                    largest_bytes=largest_bytes,
+                    packet_bytes_max=self._packet_bytes_max,
+                    aliases=self._outbound_aliases,
+                )
+                if data:
+                    self._chunks.append(data)
+                size_bytes += len(data)
+                all_skipped += skipped
+            return size_bytes, all_skipped
         if not qos:
             data = pieces[0]
         elif len(pieces) > 2:

@@ -4,12 +4,12 @@ A PUBLISH whose topic and properties have the bytes of the one before it joins i
 """
 
 from functools import lru_cache
-from typing import Final
+from typing import Final, TypeAlias
 
 from node.limits import MQTT_TOPIC_ALIASES_MAX
 from node.protocols.mqtt.connection.events import Acks, Events, Publish
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.wire.fields import Reader, check_topic, decode_name, read_varint
+from node.protocols.mqtt.wire.fields import Reader, check_topic, decode_name, encode_varint, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
 from node.protocols.mqtt.wire.properties import (
     ALLOWED_IN_PUBLISH,
@@ -28,6 +28,13 @@ ACK_TYPES: Final = {
     FIRST_BYTES[kind]: PacketType(kind) for kind in range(PacketType.PUBACK, PacketType.SUBSCRIBE)
 }
 """By their first byte."""
+
+LAYOUT_HEAD_BYTES_MAX: Final = 256
+"""A PUBLISH with more before its payload gets no layout, because each connection may keep one."""
+
+PublishLayout: TypeAlias = tuple[int, bytes, int, int, bytes, int]
+"""Recognizes a PUBLISH without decoding it: its size, its bytes up to the end of its topic, the offsets of its packet
+id and of its properties, these properties, and the offset of its payload."""
 
 
 def read_short_acks(data: bytes, offset: int, events: Events) -> int:
@@ -126,6 +133,32 @@ def read_same_header_publishes(
             packet_ids.append(packet_id)
         payloads.append(data[start + payload_at : end])
         offset = end
+
+
+def layout_of(data: bytes, payload_bytes: int) -> PublishLayout | None:
+    """Of valid packets, among them a PUBLISH with such a payload. None: there are others, or its head is too long."""
+    size = len(data)
+    length, start = read_varint(data, 1, size)
+    if start + length != size or size - payload_bytes > LAYOUT_HEAD_BYTES_MAX:
+        return None
+    id_at, payload_at = start + 2 + (data[start] << 8 | data[start + 1]), size - payload_bytes
+    properties_at = id_at + 2 if data[0] & 6 else id_at
+    return size, data[:id_at], id_at, properties_at, data[properties_at:payload_at], payload_at
+
+
+def resize_publish(layout: PublishLayout, size: int, bytes_max: int) -> PublishLayout | None:
+    """The layout of the same PUBLISH with another payload, so that it has `size` bytes.
+
+    None: there is no such packet with a length of one or two bytes.
+    """
+    _, start, id_at, properties_at, properties, payload_at = layout
+    old_at = read_varint(start, 1, id_at)[1]
+    new_at = 2 if size < 2 + 0x80 else 3
+    length, shift = encode_varint(max(size - new_at, 0)), new_at - old_at
+    if 1 + len(length) != new_at or not payload_at + shift <= size <= bytes_max:
+        return None
+    start = start[:1] + length + start[old_at:]
+    return size, start, id_at + shift, properties_at + shift, properties, payload_at + shift
 
 
 def _decode_header(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, int]:

@@ -8,6 +8,7 @@ from node.broker.effects import Rejection, TakeoverRequested
 from node.broker.topics.subscriptions import Subscription
 from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
+from node.protocols.mqtt.session.delivery.fan_out import Subscriber
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire.reasons import Reason
@@ -33,6 +34,7 @@ class MqttClient(ClientSession):
         uid: of the session there; 0: not opened yet, or closed.
         generation: of this connection; see `SessionOpened`.
         is_persistent: its messages go through a queue, and its QoS 2 state is in the home shard.
+        subscriber, last_run: see `Sender`.
         has_will: the end of the connection makes the will due.
         read_count: how often bytes have come from the client.
         changed: for a script that waits for the end of the connection, of its session, of an alarm, or of the copies
@@ -40,8 +42,8 @@ class MqttClient(ClientSession):
     """
 
     __slots__ = (
-        "changed", "expiry_s", "generation", "has_will", "home", "is_persistent", "is_websocket", "mqtt",
-        "read_count", "script", "service", "uid",
+        "changed", "expiry_s", "generation", "has_will", "home", "is_persistent", "is_websocket",
+        "last_run", "mqtt", "read_count", "script", "service", "subscriber", "uid",
     )  # fmt: skip
 
     client_id: str
@@ -62,8 +64,9 @@ class MqttClient(ClientSession):
         self.service = service
         self.is_websocket = is_websocket
         self.client_id = ""
-        self.home = self.uid = self.generation = self.expiry_s = self.read_count = 0
+        self.home = self.uid = self.generation = self.expiry_s = self.read_count = self.last_run = 0
         self.is_persistent = self.has_will = False
+        self.subscriber: Subscriber | None = None
         self.changed: Signal | None = None
 
     @property

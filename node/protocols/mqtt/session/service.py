@@ -174,7 +174,7 @@ class MqttService(Service):
     # For the node
 
     def has_pending_work(self) -> bool:
-        may_fan_out = self.fan_out.pending and self.node.lease.is_valid
+        may_fan_out = self.fan_out.gathered or (self.fan_out.pending and self.node.lease.is_valid)
         return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
@@ -183,7 +183,7 @@ class MqttService(Service):
                 self._ready_signals.pop(group).fire()
         if self.next_turn.waits:
             self.next_turn.fire()
-        if self.fan_out.sent or self.fan_out.pending:
+        if self.fan_out.sent or self.fan_out.pending or self.fan_out.gathered:
             self.fan_out.step()
         if self.interest.has_changes:
             self.interest.send()

@@ -30,6 +30,7 @@ from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, Batch
+from node.protocols.mqtt.session.publishing.permit import Permit
 from node.protocols.mqtt.session.publishing.publisher import Publishing
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.session.subscribing.clean import CleanSubscriptions
@@ -100,6 +101,7 @@ class MqttSession(MqttClient):
         "_is_asked_to_leave",
         "_is_behind_will",
         "_outbound",
+        "_permit",
         "_publishing",
         "_resume_reading",
         "_subscriptions",
@@ -117,6 +119,7 @@ class MqttSession(MqttClient):
         self._is_behind_will = False  # its first message must wait for the will of the last owner
         self._outbound: Outbound | None = None
         self._publishing: Publishing | None = None
+        self._permit: Permit | None = None
         self._subscriptions: Subscriptions | None = None
 
     # Its parts are made on demand: most devices only publish, or only subscribe
@@ -167,6 +170,8 @@ class MqttSession(MqttClient):
     def receive(self, data: bytes) -> None:
         self.received_bytes += len(data)
         self.read_count += 1
+        if self._permit is not None and self._permit.take(self, data):
+            return
         mqtt = self.mqtt
         if (
             len(data) == 4 and self._outbound is not None and not self.ended
@@ -174,6 +179,8 @@ class MqttSession(MqttClient):
             packet_id = mqtt.read_puback(data, self.node.clock.now_ms)
             if packet_id and self._outbound.try_fast_puback(packet_id):
                 return
+        self._permit = None
+        is_between_packets = not mqtt.partial_bytes
         if mqtt.version == 5:  # only its messages can expire
             mqtt.wall_ms = self.node.cluster_ms()
         events = mqtt.receive_data(data, self.node.clock.now_ms)
@@ -188,12 +195,26 @@ class MqttSession(MqttClient):
         if mqtt.new_alias_bytes:
             self.context.memory.pace(self, charges.ALIAS.plus(mqtt.new_alias_bytes))
             mqtt.new_alias_bytes = 0
-        if events:
+        if len(events) == 1 and type(event := events[0]) is Publish:
+            self._on_lone_publish(event, data if is_between_packets else b"")
+        elif events:
             self.handle(events)
         if self.expanded_bytes or mqtt.has_backlog:
             self.context.expansions.settle(self)
         if self.conn not in self.context.dirty and mqtt.has_output:
             self.context.dirty[self.conn] = self
+
+    def _on_lone_publish(self, event: Publish, data: bytes) -> None:
+        """`data`: the read, unless it has begun within a packet."""
+        publishing = self._publishing
+        if self.ended or publishing is None or self.script.is_busy:
+            self.handle((event,))
+            return
+        is_repeat = event.header.topic == publishing.last_topic
+        if not publishing.publish_at_once(event, is_alone=True):
+            self.handle((event,))
+        elif is_repeat and data and len(event.payloads) == 1:
+            self._permit = publishing.permit_for(event, data)
 
     def answer_ping(self, data: bytes) -> bytes:
         return self.mqtt.answer_ping(data, self.node.clock.now_ms)
@@ -206,7 +227,12 @@ class MqttSession(MqttClient):
             if type(event) is Publish:
                 # The first message needs a batch anyway, and that makes `_publishing`.
                 publishing = self._publishing
-                if batch or not publishing or self.script.is_busy or not publishing.deliver_at_once(event):
+                if (
+                    batch
+                    or not publishing
+                    or self.script.is_busy
+                    or not publishing.publish_at_once(event, is_alone=False)
+                ):
                     batch = batch or Batch()
                     batch.add(event)
                     if event.header.qos == EXACTLY_ONCE:
@@ -346,6 +372,7 @@ class MqttSession(MqttClient):
         )
 
     def forget_permissions(self) -> None:
+        self._permit = None
         if self._publishing is not None:
             self._publishing.forget_permissions()
 
@@ -433,7 +460,7 @@ class MqttSession(MqttClient):
             self._outbound.held.clear()
         if self._publishing is not None:
             self._publishing.close()
-        self._resume_reading = self._outbound = self._publishing = None
+        self._resume_reading = self._outbound = self._publishing = self._permit = None
         self.script.session = self.script.owner = weakref.proxy(self)
 
     # For the node

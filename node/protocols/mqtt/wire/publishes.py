@@ -3,7 +3,9 @@
 Messages go to many subscribers in a row. So they are encoded once for each variant, with gaps for the packet ids.
 """
 
+import struct
 from collections.abc import Sequence
+from itertools import repeat
 from typing import Final, TypeAlias
 
 from node.protocols.mqtt.message import Header
@@ -21,47 +23,55 @@ Template: TypeAlias = tuple[list[bytes], int, int]
 _EXPIRY, _SUBSCRIPTION_ID, _ALIAS = (
     bytes((each,)) for each in (MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS)
 )
+_PACKET_ID: Final = struct.Struct(">H").pack
+_SHORT_START: Final = struct.Struct(">BBH").pack
 
 _template_cache: list[tuple[object, object, dict[Variant, Template]]] = [(None, None, {})]
 """The payloads and the header of the latest call of `cached_template`, with their templates."""
 
 
-def cached_template(header: Header, payloads: Sequence[bytes], variant: Variant) -> Template:
+def cached_template(
+    header: Header, payloads: Sequence[bytes], topics: Sequence[str], variant: Variant
+) -> Template:
     """The same as `template`, but encoded only once while the calls name the same `payloads` object."""
     latest_payloads, latest_header, templates = _template_cache[0]
     if latest_payloads is payloads and (latest_header is header or latest_header == header):
         found = templates.get(variant)
         if found is None:
-            found = template(header, payloads, variant)
+            found = template(header, payloads, variant, 0, topics)
             if len(templates) < CACHED_VARIANTS_MAX:
                 templates[variant] = found
         return found
-    found = template(header, payloads, variant)
+    found = template(header, payloads, variant, 0, topics)
     _template_cache[0] = (payloads, header, {variant: found})
     return found
 
 
-def template(header: Header, payloads: Sequence[bytes], variant: Variant, alias: int = 0) -> Template:
+def template(
+    header: Header, payloads: Sequence[bytes], variant: Variant, alias: int = 0, topics: Sequence[str] = ()
+) -> Template:
     version, qos, retain, is_dup, subscription_ids, expiry_s = variant
-    topic = header.topic.encode()
-    topic = len(topic).to_bytes(2) + topic
     properties, untyped = (
         _encode_properties(header, subscription_ids, expiry_s, alias) if version == 5 else (b"", b"")
     )
     if untyped and _is_utf8(b" ".join(payloads)):
         untyped = b""
-    first = ((0x38 if is_dup and qos else 0x30) | qos << 1 | retain).to_bytes()
-    id_bytes = 2 if qos else 0
-    fields_bytes = len(topic) + id_bytes + len(properties)
+    first = (0x38 if is_dup and qos else 0x30) | qos << 1 | retain
+    behind_topic_bytes = len(properties) + (2 if qos else 0)
     pieces = []
     before = after = b""
-    payload_bytes = -1
+    topic, payload_bytes = "", -1
     total_bytes = packet_bytes = largest_bytes = 0
-    for payload in payloads:
-        if len(payload) != payload_bytes:
-            payload_bytes = len(payload)
-            before = first + encode_varint(fields_bytes + payload_bytes) + topic
-            packet_bytes = len(before) + id_bytes + len(properties) + payload_bytes
+    for payload, its_topic in zip(payloads, topics or repeat(header.topic)):  # noqa: B905 - `repeat` is endless
+        if its_topic is not topic or len(payload) != payload_bytes:
+            topic, payload_bytes = its_topic, len(payload)
+            name = topic.encode()
+            length = 2 + len(name) + behind_topic_bytes + payload_bytes
+            if length < 0x80:
+                before = _SHORT_START(first, length, len(name)) + name
+            else:
+                before = first.to_bytes() + encode_varint(length) + len(name).to_bytes(2) + name
+            packet_bytes = len(before) + behind_topic_bytes + payload_bytes
             if packet_bytes > largest_bytes:  # noqa: PLR1730 (a call costs more)
                 largest_bytes = packet_bytes
         pieces.append(after + before)
@@ -75,7 +85,7 @@ def with_packet_ids(pieces: list[bytes], packet_ids: Sequence[int]) -> bytes:
     """The packets of a template at QoS 1 or 2."""
     parts = [b""] * (2 * len(pieces) - 1)
     parts[::2] = pieces
-    parts[1::2] = [packet_id.to_bytes(2) for packet_id in packet_ids]
+    parts[1::2] = map(_PACKET_ID, packet_ids)
     return b"".join(parts)
 
 

@@ -100,6 +100,7 @@ def test_burst_to_many_topics_is_spread_over_turns(fleet: Fleet) -> None:
     subscriber, publisher = fleet.subscriber("#"), fleet.connect()
     topics, frontend = [str(number) for number in range(2 * BATCH_RUNS_MAX + 1)], fleet.cores[1].frontend
     frontend.receive(publisher.socket.conn, b"".join(map(wire.publish, topics)) + wire.disconnect())
+    fleet.cores[1].service(MqttService).fan_out.send_gathered()
     assert frontend.counters.vhost("/").deliver_no_ack == BATCH_RUNS_MAX
     publisher.send(PING)
     assert [topic for topic, _ in subscriber.messages()] == topics

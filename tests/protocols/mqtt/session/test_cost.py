@@ -1,4 +1,4 @@
-"""A device's message comes alone, so it shares none of its calls with others."""
+"""A device's message comes alone, so it shares none of its calls with others until it has joined a run."""
 
 import sys
 from types import FrameType
@@ -7,7 +7,7 @@ from node.session.interfaces import Write
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
-CALLS_MAX = 40
+CALLS_MAX = 10
 
 
 def test_message_to_a_clean_session_of_the_same_node_takes_few_calls() -> None:
@@ -26,6 +26,7 @@ def test_message_to_a_clean_session_of_the_same_node_takes_few_calls() -> None:
         if event == "call" and frame.f_globals.get("__name__", "").startswith(("node.", "cluster.")):
             calls.append(frame.f_code.co_qualname)
 
+    frontend.receive(publisher, packet)  # opens the run
     before = sys.getprofile()
     sys.setprofile(note)
     try:

@@ -6,12 +6,12 @@ takes the place of the stored one.
 """
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.topics.subscriptions import Subscription
-from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.message import Header, split_by_topic
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
@@ -28,6 +28,7 @@ class _WaitingRun(NamedTuple):
     payloads: list[bytes]
     size_bytes: int
     options: Subscription | Options
+    topics: Sequence[str] = ()
 
 
 class Backlog:
@@ -42,19 +43,28 @@ class Backlog:
         self.size_bytes = self.message_count = 0
 
     def send(
-        self, header: Header, payloads: list[bytes], size_bytes: int, options: Subscription | Options
+        self,
+        header: Header,
+        payloads: list[bytes],
+        size_bytes: int,
+        options: Subscription | Options,
+        topics: Sequence[str],
     ) -> None:
         """Send messages now, or when it is their turn. A full backlog drops QoS 0; other messages end the session."""
         session, outbound = self.session, self._outbound
+        if topics and not outbound.readable.allows_each(topics):
+            for run in _split(_WaitingRun(header, payloads, size_bytes, options, topics)):
+                self.send(*run)
+            return
         if session.ended or not outbound.readable.allows(header.topic):
             return
         has_ids = header.qos and options.qos
         if not self._items and self._may_write() and not (has_ids and len(payloads) > outbound.credit):
             outbound.write(
-                header, payloads, outbound.new_packet_ids(len(payloads)) if has_ids else (), options
+                header, payloads, outbound.new_packet_ids(len(payloads)) if has_ids else (), options, topics
             )
         elif not self._is_full():
-            self._append(_WaitingRun(header, payloads, size_bytes, options))
+            self._append(_WaitingRun(header, payloads, size_bytes, options, topics))
             self.flush()
         elif has_ids:
             self._disconnect_slow_client()
@@ -84,7 +94,10 @@ class Backlog:
                     session.requests.run(self._read_retained_page, item, session=session)
                 break
             is_expired = item.header.is_expired(session.node.cluster_ms())
-            if is_expired or not self._outbound.readable.allows(item.header.topic):
+            if item.topics and not self._outbound.readable.allows_each(item.topics):
+                self._pop()
+                self._prepend(_split(item))
+            elif is_expired or not (item.topics or self._outbound.readable.allows(item.header.topic)):
                 self._pop()
             elif not (
                 count := len(item.payloads) if self._may_write() else self._allowance_over_budget(item)
@@ -107,7 +120,8 @@ class Backlog:
 
     def _allowance_over_budget(self, item: _WaitingRun) -> int:
         """How many of its messages may go out while the output budget is used up."""
-        session, head_bytes = self.session, len(item.header.topic) + len(item.header.properties)
+        session, header = self.session, item.header
+        head_bytes = max(map(len, item.topics or [header.topic])) + len(header.properties)
         if session.budget_bytes <= 0:
             return 0
         return session.context.output_budget.portion(
@@ -115,16 +129,17 @@ class Backlog:
         )
 
     def _write_some(self, item: _WaitingRun, count_max: int) -> bool:
-        header, payloads, _, options = item
+        header, payloads, size_bytes, options, topics = item
         outbound, has_ids = self._outbound, header.qos and options.qos
         count = min(count_max, outbound.credit) if has_ids else count_max
         if count <= 0:
             return False
         self._pop()
         if rest := payloads[count:]:
-            payloads = payloads[:count]
-            self._prepend([_WaitingRun(header, rest, item.size_bytes - size_of(header, payloads), options)])
-        outbound.write(header, payloads, outbound.new_packet_ids(count) if has_ids else (), options)
+            payloads, topics, rest_topics = payloads[:count], topics[:count], topics[count:]
+            size_bytes -= size_of(header, payloads, topics)
+            self._prepend([_WaitingRun(header, rest, size_bytes, options, rest_topics)])
+        outbound.write(header, payloads, outbound.new_packet_ids(count) if has_ids else (), options, topics)
         return True
 
     def _read_retained_page(self, task: Task, scan: RetainedScan) -> Script:
@@ -180,6 +195,14 @@ class Backlog:
         self.size_bytes += size_bytes
         self.message_count += count
         self.session.service.counters.backlog_bytes += size_bytes
+
+
+def _split(run: _WaitingRun) -> list[_WaitingRun]:
+    """Into runs of one topic each."""
+    parts = [(header, run.payloads[part]) for header, part in split_by_topic(run.header, run.topics)]
+    return [
+        _WaitingRun(header, payloads, size_of(header, payloads), run.options) for header, payloads in parts
+    ]
 
 
 def _message_count_of(item: _WaitingRun | RetainedScan) -> int:

@@ -1,7 +1,7 @@
 """Deliveries from a queue: what persistent sessions and shared subscriptions have in common."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from cluster.interfaces import RepairPending
@@ -24,6 +24,9 @@ from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 from node.session.delivery.shared_slices import SharedRecords
 
 CONSUMER_TAG: Final = "mqtt"
+
+QueueRun = tuple[int, Header, list[bytes], Subscription | Options | None, list[str]]
+"""The first delivery id, the header, the payloads, the options and the topics."""
 
 
 class QueueConsumer(ClientConsumer, ABC):
@@ -118,12 +121,12 @@ class QueueConsumer(ClientConsumer, ABC):
             # A new token or a restored permission gets these messages.
             session.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
             raise RepairPending
-        first, now_ms = piece.first_id, session.node.cluster_ms()
+        now_ms = session.node.cluster_ms()
         session.context.counters.queue(self.uid).deliver += piece.count
         if is_redelivered := piece.redelivery is not None:
             session.traffic.redeliver += piece.count
-        for header, payloads in messages:
-            options, last = self._options(header, payloads, piece.index, first), first + len(payloads) - 1
+        for first, header, payloads, options, topics in self._runs_of(messages, piece, forbidden):
+            last = first + len(payloads) - 1
             # A delivery that has begun must end, even if the message has expired.
             has_begun = is_redelivered and self._repeats_ids
             if options is None and has_begun and header.qos == 2:
@@ -135,12 +138,32 @@ class QueueConsumer(ClientConsumer, ABC):
             elif header.topic in forbidden:
                 self._withhold(header.topic, first, last)
             elif header.qos and options.qos:
-                self._write_with_ids(header, payloads, options, first, is_dup=is_redelivered)
+                self._write_with_ids(header, payloads, options, topics, first, is_dup=is_redelivered)
             else:
                 if not (has_begun or (is_redelivered and not header.qos)):  # at most once
-                    self._outbound.write(header, payloads, (), options, queue=self.queue)
+                    self._outbound.write(header, payloads, (), options, topics, queue=self.queue)
                 self.ack(first, last)
-            first = last + 1
+
+    def _runs_of(
+        self, messages: list[tuple[Header, list[bytes]]], piece: Slice, forbidden: Collection[str]
+    ) -> list[QueueRun]:
+        """Joins neighbours that differ only in their topics. QoS 2 takes steps of its own for each topic."""
+        runs: list[QueueRun] = []
+        first, last_way = piece.first_id, None
+        for header, payloads in messages:
+            options = self._options(header, payloads, piece.index, first)
+            way = (options, header[1:]) if header.qos < 2 and header.topic not in forbidden else None
+            if way is None or way != last_way:
+                runs.append((first, header, payloads, options, []))
+            else:
+                start, its_header, joined, _, topics = runs[-1]
+                if not topics:  # other consumers may share its list
+                    topics, joined = [its_header.topic] * len(joined), joined[:]
+                    runs[-1] = (start, its_header, joined, options, topics)
+                joined += payloads
+                topics += [header.topic] * len(payloads)
+            first, last_way = first + len(payloads), way
+        return runs
 
     def _drop(self, first: int, last: int, *, is_expired: bool) -> None:
         """Tell the queue why it loses these. The ack frees their credit here, and ends them in an older group."""
@@ -164,6 +187,7 @@ class QueueConsumer(ClientConsumer, ABC):
         header: Header,
         payloads: list[bytes],
         options: Subscription | Options,
+        topics: Sequence[str],
         first: int,
         *,
         is_dup: bool,
@@ -173,7 +197,7 @@ class QueueConsumer(ClientConsumer, ABC):
         held = self._outbound.held
         for delivery_id, packet_id in enumerate(packet_ids, first):
             held[packet_id] = (self, delivery_id)
-        self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup, queue=self.queue)
+        self._outbound.write(header, payloads, packet_ids, options, topics, is_dup=is_dup, queue=self.queue)
 
     def _await_acks(self, first: int, count: int) -> None:
         """The group must assume QoS 0, so it has freed the unique ids of these deliveries. They last until the ack."""

@@ -1,5 +1,6 @@
 """How a message goes to one client: the options of its subscriptions, and what it counts for."""
 
+from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from node.broker.topics.subscriptions import Subscription
@@ -37,8 +38,9 @@ def identifiers(identifier: int | tuple[int, ...]) -> tuple[int, ...]:
     return (identifier,) if identifier else ()
 
 
-def size_of(header: Header, payloads: list[bytes]) -> int:
+def size_of(header: Header, payloads: list[bytes], topics: Sequence[str] = ()) -> int:
     """The topic counts for each message: an alias makes it short only on its way in."""
     count = len(payloads)
     payload_bytes = len(payloads[0]) if count == 1 else sum(map(len, payloads))
-    return payload_bytes + count * (MESSAGE_OVERHEAD_BYTES + len(header.topic) + len(header.properties))
+    topic_bytes = sum(map(len, topics)) if topics else count * len(header.topic)
+    return payload_bytes + topic_bytes + count * (MESSAGE_OVERHEAD_BYTES + len(header.properties))

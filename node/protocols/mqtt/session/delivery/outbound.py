@@ -16,7 +16,7 @@ from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.connection.events import Acks
 from node.protocols.mqtt.hops import HOPS_PREFIX, split_hops
-from node.protocols.mqtt.message import Header
+from node.protocols.mqtt.message import Header, split_by_topic
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
@@ -97,7 +97,14 @@ class Outbound:
     def new_packet_ids(self, count: int) -> list[int]:
         """Free packet ids. There must be as much credit."""
         last, stages = self._last_id, self.stages
-        ids: list[int] = []
+        if (
+            count > 1
+            and last + count <= PACKET_ID_MAX
+            and stages.keys().isdisjoint(ids := list(range(last + 1, last + count + 1)))
+        ):
+            self._last_id += count
+            return ids
+        ids = []
         while count > 0:
             last = (
                 last + 1
@@ -118,6 +125,7 @@ class Outbound:
         payloads: list[bytes],
         packet_ids: Sequence[int],
         options: Subscription | Options,
+        topics: Sequence[str] = (),
         *,
         is_dup: bool = False,
         queue: str = "",
@@ -132,6 +140,7 @@ class Outbound:
             header,
             payloads,
             packet_ids,
+            topics=topics,
             qos=qos,
             retain=header.retain and options.retain_as_published,
             is_dup=is_dup,
@@ -148,9 +157,9 @@ class Outbound:
         else:
             session.traffic.deliver_no_ack += len(payloads)
         if session.vhost in context.firehose.vhosts:
-            queue, packed = (
-                queue or session_queue_name(session.client_id or ""),
-                pack_records(header, payloads),
+            queue = queue or session_queue_name(session.client_id or "")
+            packed = b"".join(
+                [pack_records(each, payloads[part]) for each, part in split_by_topic(header, topics)]
             )
             context.firehose.delivered(firehose_client(session), queue, packed, is_redelivered=is_dup)
         if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)

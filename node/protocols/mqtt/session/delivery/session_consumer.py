@@ -19,7 +19,7 @@ from node.broker.topics.names import matches
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
-from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
+from node.protocols.mqtt.session.delivery.consumer import QueueConsumer, QueueRun
 from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derive_packet_ids
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
@@ -159,14 +159,17 @@ class SessionConsumer(QueueConsumer):
         if outbound.stages and not outbound.stages.keys().isdisjoint(self._packet_ids(first, records.count)):
             return False
         session.context.counters.queue(self.uid).deliver += records.count
-        for header, payloads in messages:
-            options, count = self._current_options(header), len(payloads)
+        if len(messages) == 1:  # as a message to a whole fleet
+            runs: list[QueueRun] = [(first, *messages[0], self._current_options(messages[0][0]), [])]
+        else:
+            runs = self._runs_of(messages, piece, ())
+        for first, header, payloads, options, topics in runs:
+            assert options is not None, "only copies and messages at the cutoff are dropped"
             if header.qos and options.qos:
-                self._write_with_ids(header, payloads, options, first, is_dup=False)
+                self._write_with_ids(header, payloads, options, topics, first, is_dup=False)
             else:
-                outbound.write(header, payloads, (), options, queue=self.queue)
-                self.ack(first, first + count - 1)
-            first += count
+                outbound.write(header, payloads, (), options, topics, queue=self.queue)
+                self.ack(first, first + len(payloads) - 1)
         return True
 
     def _read(self, piece: Slice) -> list[tuple[Header, list[bytes]]]:

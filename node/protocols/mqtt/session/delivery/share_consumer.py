@@ -1,6 +1,6 @@
 """Deliveries from the queue of a shared subscription."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from node.broker.metadata.records import QueueRecord
@@ -109,13 +109,14 @@ class ShareConsumer(QueueConsumer):
         header: Header,
         payloads: list[bytes],
         options: Subscription | Options,
+        topics: Sequence[str],
         first: int,
         *,
         is_dup: bool,
     ) -> None:
         session, ranges = self.session, [(first, first + len(payloads) - 1)]
         if min(header.qos, options.qos) == 1:
-            super()._write_with_ids(header, payloads, options, first, is_dup=is_dup)
+            super()._write_with_ids(header, payloads, options, topics, first, is_dup=is_dup)
         elif session.is_persistent:
             self.settled(len(payloads), is_returned=False)
             session.node.submit(self.group, move_to_member_queue(self.id, ranges, session.queue_uid))

@@ -22,6 +22,7 @@ from node.broker.version import Capability
 from node.connection.answer_order import AnswerOrder
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
+from node.protocols.mqtt.connection.inbound import layout_of
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
@@ -30,6 +31,7 @@ from node.protocols.mqtt.session.delivery.outbound import FAILURE_REASON_MIN
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.batch import ALREADY_ROUTED, EXACTLY_ONCE, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
+from node.protocols.mqtt.session.publishing.permit import Permit
 from node.protocols.mqtt.session.publishing.tapping import show_to_taps
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import store_command
@@ -126,6 +128,10 @@ class Publishing:
     def forget_permissions(self) -> None:
         self._last_allowed_topic = ("", 0)
 
+    @property
+    def last_topic(self) -> str:
+        return self._last_allowed_topic[0]
+
     def awaited_groups(self) -> list[int]:
         """The groups that may not have applied all of the client's messages yet."""
         session = self.session
@@ -134,18 +140,21 @@ class Publishing:
             groups.add(session.service.shard_of(session.vhost))
         return sorted(filter(session.node.has_group, groups))
 
-    def deliver_at_once(self, publish: Publish) -> bool:
-        """Do without a batch and a script, if the topic has a plan and only clean sessions of this node want it.
+    def publish_at_once(self, publish: Publish, *, is_alone: bool) -> bool:
+        """Do without a batch and a script, if the topic has a plan and no step can have to wait.
 
         False: nothing has happened, and `publish` must get the messages. No earlier request may be waiting.
+
+        Args:
+            is_alone: no other event has come with it. Otherwise a batch bundles what goes to queues.
         """
         header, payloads, packet_ids = publish
-        session = self.session
-        if session.is_persistent or header.retain or header.qos == EXACTLY_ONCE:
+        session, topic, version = self.session, header.topic, self.session.node.metadata.routes_version
+        entry = None if header.retain or header.qos == EXACTLY_ONCE else self._plans.cached(topic, version)
+        if entry is None:
             return False
-        topic, version = header.topic, session.node.metadata.routes_version
-        entry = self._plans.cached(topic, version)
-        if entry is None or entry.plan.groups:
+        plan = entry.plan
+        if plan.groups and (not is_alone or plan.is_costly or self._no_local_queue_uid in plan.uids):
             return False
         if self._last_allowed_topic != (topic, version):
             # A connection's first message must be charged in full: an alarm limits what new connections publish.
@@ -154,18 +163,52 @@ class Publishing:
             if publish_error(session, session.vhost, topic):
                 return False
             self._last_allowed_topic = (topic, version)
-        size_bytes = size_of(header, payloads)
-        if size_bytes > RUN_BYTES_MAX_DEFAULT or not session.service.fan_out.deliver(
-            session.vhost, header, payloads, size_bytes, session
-        ):
+        count, size_bytes, pressure = len(payloads), size_of(header, payloads), session.context.pressure
+        if size_bytes > RUN_BYTES_MAX_DEFAULT:
             return False
-        count = len(payloads)
-        session.context.pressure.charge(session, 0, published=count)  # nothing waits for a group
+        if plan.groups:
+            if not pressure.charge(session, size_bytes, published=count):
+                return True
+            self._deliver_locally(header, payloads, size_bytes)
+            self._bundle(Run(header, payloads, packet_ids, size_bytes), plan, 0)
+        elif self._deliver_locally(header, payloads, size_bytes):
+            pressure.charge(session, 0, published=count)  # nothing waits for a group
+            if header.qos:
+                (self._acks.answer if self._acks else self._send_acks)(header.qos, packet_ids, _SUCCESS)
+        else:
+            return False
         entry.count += count
-        self._count_and_trace(header, payloads, entry.plan, count, size_bytes)
-        if header.qos:
-            (self._acks.answer if self._acks else self._send_acks)(header.qos, packet_ids, _SUCCESS)
+        self._count_and_trace(header, payloads, plan, count, size_bytes)
+        if plan.groups:
+            self._submit()
         return True
+
+    def permit_for(self, publish: Publish, data: bytes) -> Permit | None:
+        """For further messages like those that were just published at once. `data` begins with their first packet."""
+        session, header = self.session, publish.header
+        version = session.node.metadata.routes_version
+        entry = self._plans.cached(header.topic, version)
+        if (
+            entry is None
+            or entry.plan.groups
+            or header.expiry_s >= 0
+            or (self._acks and self._acks.is_waiting)
+        ):
+            return None
+        layout = layout_of(data, len(publish.payloads[0]))
+        way = layout and session.service.fan_out.way_of(session.vhost, header, session)
+        return Permit(layout, header, entry, way, version) if layout and way else None
+
+    @property
+    def _no_local_queue_uid(self) -> int:
+        return self._persistent_subscriptions.no_local_queue_uid if self._persistent_subscriptions else 0
+
+    def _deliver_locally(self, header: Header, payloads: list[bytes], size_bytes: int) -> bool:
+        """Returns whether a clean session of this node gets them that way."""
+        session = self.session
+        return not session.is_persistent and session.service.fan_out.deliver(
+            session.vhost, header, payloads, size_bytes, session
+        )
 
     def publish(self, batch: Batch) -> Script:
         if batch.has_qos2:
@@ -384,10 +427,12 @@ class Publishing:
         if run.reason is not None:
             self._answer(run, run.reason)
             return None
-        sender = self._persistent_subscriptions.no_local_queue_uid if self._persistent_subscriptions else 0
         try:
             plan = self._plans.plan(
-                header.topic, partial(amqp_properties_of, header), sender, is_current=batch.is_current
+                header.topic,
+                partial(amqp_properties_of, header),
+                self._no_local_queue_uid,
+                is_current=batch.is_current,
             )
         except MetadataBehind:
             return self._await_metadata(batch)
@@ -401,9 +446,7 @@ class Publishing:
             if watermark.must_wait(routes):
                 return self._await_confirms()
             low = max(low, watermark.route(run, routes, is_sent=bool(plan.groups)))
-        is_delivered = not session.is_persistent and session.service.fan_out.deliver(
-            session.vhost, header, run.payloads, run.size_bytes, session
-        )
+        is_delivered = self._deliver_locally(header, run.payloads, run.size_bytes)
         if plan.groups:
             batch.size_bytes -= run.size_bytes  # its receipt releases them
             self._bundle(run, plan, low)

@@ -28,16 +28,17 @@ class CleanSubscriptions(Subscriptions):
     def _add(self, added: Mapping[str, Subscription], retained: RequestedFilters) -> Script:
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
+        service.fan_out.before_filters_change()
         if retained:
             self._retained_scan = RetainedScan(service, vhost, retained)
             self.backlog.reserve(self._retained_scan)
         for topic_filter, subscription in added.items():
             if is_shared(topic_filter):
                 continue
+            session.subscriber = self.backlog
             if vhost not in local:
                 local[vhost] = FilterTrie()
             service.subscription_count += self.backlog not in (local[vhost].get(topic_filter) or ())
-            session.context.topics.forget_matches()
             if local[vhost].add(topic_filter, self.backlog, subscription):
                 service.interest.change(vhost, topic_filter, is_wanted=True)
         yield from service.interest.await_peers(session.script)
@@ -53,8 +54,8 @@ class CleanSubscriptions(Subscriptions):
         for topic_filter in removed:
             if vhost not in local or self.backlog not in (local[vhost].get(topic_filter) or ()):
                 continue
+            service.fan_out.before_filters_change()
             service.subscription_count -= 1
-            session.context.topics.forget_matches()
             if local[vhost].remove(topic_filter, self.backlog):
                 service.interest.change(vhost, topic_filter, is_wanted=False)
             if not local[vhost]:
@@ -73,5 +74,6 @@ class CleanSubscriptions(Subscriptions):
 
     def close(self) -> None:
         self._drop_filters(list(self.filters))
+        self.session.subscriber = None
         self.backlog.clear()
         super().close()
