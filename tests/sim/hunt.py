@@ -121,6 +121,7 @@ MUTANTS = {
     "reused-id": mqtt.REUSED_ID_MUTANTS,
     "late-values": mqtt.LATE_VALUE_MUTANTS,
     "late-copies": mqtt.LATE_COPY_MUTANTS,
+    "meters": mqtt.METER_MUTANTS,
     "wills": mqtt.WILL_MUTANTS,
     "pulls": released.PULL_MUTANTS,
     "backup": backups.MUTANTS,

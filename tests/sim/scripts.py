@@ -22,7 +22,7 @@ from tests.sim.links import faults as link_faults
 from tests.sim.links.hops import Shovel
 from tests.sim.links.part import Links
 from tests.sim.moves import Moves
-from tests.sim.mqtt.actors import Device, Repeater, Retainer, Subscriber
+from tests.sim.mqtt.actors import Device, Meter, Repeater, Retainer, Subscriber
 from tests.sim.mqtt.actors import Publisher as MqttPublisher
 from tests.sim.mqtt.client import KEPT_S, PACKET_IDS
 from tests.sim.mqtt.history import Message
@@ -582,6 +582,33 @@ class Wills(MqttStory):
         run.wait(3 * GRACE_MS)
 
 
+class Meters(MqttStory):
+    """Devices publish in step, so their messages share runs, while subscribers come and go and the leaders change."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        """The topics under `m/` reach only the clean sessions of their own node."""
+        run = super().staged(seed)
+        run.parts[0].witnessed = "t/#"
+        run.limits.faults, run.limits.fault_ms = {"transfer": 1}, 200
+        return run
+
+    def play(self) -> None:
+        run, part = self.run, self.run.parts[0]
+        meters = [
+            Meter(part, f"{kind}/{number}", nodes=(node,))
+            for kind, node in (("m", 1), ("t", 2))
+            for number in range(3)
+        ]
+        Subscriber(part, "all", ("+/+",), expiry_s=0, qos=1, nodes=(1,)).restlessness = 0
+        Subscriber(part, "fickle", ("m/+", "m/1"), expiry_s=0, qos=1, is_fickle=True, nodes=(1,))
+        Subscriber(part, "kept", ("t/+",), expiry_s=KEPT_S, qos=1)
+        for _ in range(60):
+            run.wait(20)
+            for meter in meters:
+                meter.report()
+
+
 SCRIPTS = {
     "restart": Restart.staged,
     "moved-dead": MovingDeadLetters.staged,
@@ -594,6 +621,7 @@ SCRIPTS = {
     "reused-id": ReusedPacketId.staged,
     "late-values": LateValues.staged,
     "late-copies": LateCopies.staged,
+    "meters": Meters.staged,
     "wills": Wills.staged,
     "pulls": Pulls.staged,
     "repeats": Repeats.staged,

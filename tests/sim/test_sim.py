@@ -28,7 +28,7 @@ QUICK_TO_FIND = {(where, 0) for where in ("cluster", "core", "replica", "upgrade
 SCRIPTED = [*((each, 1) for each in SCRIPTS), ("repeats", 2)]
 LONG_SCRIPTS = {
     *("backlogs", "drain", "idle", "outage", "removed", "restart", "stale", "stall"),
-    *("late-copies", "late-values", "pulls", "repeats", "succession", "wills"),
+    *("late-copies", "late-values", "meters", "pulls", "repeats", "succession", "wills"),
 }
 """Their subjects have quick tests among the scenarios or those of a protocol."""
 

@@ -30,6 +30,18 @@ class Publisher(MqttClient):
                 self.publish(topic, qos)
 
 
+class Meter(MqttClient):
+    """It has a topic of its own, and publishes one message whenever it is told to."""
+
+    def __init__(self, part: "Mqtt", topic: str, *, nodes: tuple[int, ...]) -> None:
+        super().__init__(part, topic, expiry_s=0, nodes=nodes)
+        self.restlessness /= 5
+
+    def report(self) -> None:
+        if self.is_connected:
+            self.publish(self.name, 1)
+
+
 class Repeater(MqttClient):
     """It misses all answers while it is not listening, and so repeats those messages on its next connection."""
 
@@ -305,7 +317,7 @@ class AmqpPublisher(Actor):
 
 
 class AmqpConsumer(Actor):
-    """Binds a queue to all of `amq.topic`."""
+    """Binds a queue to all that is witnessed of `amq.topic`."""
 
     def __init__(self, part: "Mqtt", queue: str) -> None:
         super().__init__(part.run, "amqp-consumer")
@@ -315,7 +327,7 @@ class AmqpConsumer(Actor):
 
     def begin(self) -> None:
         if not self.is_bound:
-            self.amqp.bind(CHANNEL, self.queue, "amq.topic", "#")
+            self.amqp.bind(CHANNEL, self.queue, "amq.topic", self.part.witnessed.replace("/", "."))
         self.amqp.consume(CHANNEL, self.queue, "c")
 
     def handle(self, event: ClientEvent) -> None:
@@ -324,7 +336,7 @@ class AmqpConsumer(Actor):
             case Replied(method=methods.QueueBindOk()):
                 assert self.client is not None
                 self.is_bound = True
-                history.spans.append(Span(self.receiver, "#", self.client, is_acked=True))
+                history.spans.append(Span(self.receiver, self.part.witnessed, self.client, is_acked=True))
             case Received(method=methods.BasicDeliver() as deliver):
                 message = history.message_of(deliver.routing_key.replace(".", "/"), event.body)
                 if deliver.redelivered or message.is_foreign:

@@ -52,7 +52,10 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 
 
 class Mqtt(Part):
-    """`casts` are its groups of clients: two of `CASTS`, unless it is given others."""
+    """`casts` are its groups of clients: two of `CASTS`, unless it is given others.
+
+    `witnessed` is the filter of two queues. Only other topics can go to clean sessions alone.
+    """
 
     since = Behaviour.RELEASE_0_5
 
@@ -68,6 +71,7 @@ class Mqtt(Part):
         self.run.limits.actor_ms = chance.choice((20, 40, 80))
         self.run.limits.fault_ms = max(self.run.limits.fault_ms, chance.choice((30, 100, 200)))
         self.casts = chance.sample(CASTS, 2)
+        self.witnessed = "#"
         self.crash_ratio = 0 if self.run.is_calm else chance.choice((0, 0.005, 0.02))
         self.clients: list[MqttClient] = []
         self._devices: list[Device] = []
@@ -82,7 +86,7 @@ class Mqtt(Part):
         self.history = MqttHistory(self.run.cluster, self.run.changes)
         del self.run.groups[AMQP_QUEUE]  # its messages are not those of `Run.history`
         self._amqp = AmqpConsumer(self, AMQP_QUEUE)
-        self._witness = Subscriber(self, "witness", ("#",), expiry_s=KEPT_S)
+        self._witness = Subscriber(self, "witness", (self.witnessed,), expiry_s=KEPT_S)
         self.run.until(lambda: self._amqp.is_bound and self._witness.is_idle, "the witnesses are there")
 
     def cast(self) -> list[Actor]:

@@ -11,6 +11,7 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt import deliveries, handlers, lifecycle
 from node.broker.queues.state.inbox import Inbox
 from node.protocols.mqtt.session.delivery import outbound, session_consumer
+from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
 from node.protocols.mqtt.session.publishing import wills
@@ -24,6 +25,8 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.delivery.succession import Successions
 from node.session.frontend import Frontend
 from node.session.pending_requests import PendingRequests
+from node.session.publishing.bundle import Bundle
+from node.session.publishing.shared_runs import SharedRuns
 from tests.sim.mutants.members import found_as
 
 Patch = pytest.MonkeyPatch
@@ -235,6 +238,29 @@ def the_queue_of_a_share_outlives_its_members(patch: Patch) -> None:
     patch.setattr(QueueExpiry, "suspect", lambda _expiry, _uid: None)
 
 
+@found_as("unexpected")
+def a_run_has_only_the_topic_of_its_header(patch: Patch) -> None:
+    write = Outbound.write
+    patch.setattr(Outbound, "write", lambda self, *arguments, **how: write(self, *arguments[:4], **how))
+
+
+@found_as(MISSED)
+def a_permit_acknowledges_what_it_has_not_gathered(patch: Patch) -> None:
+    """Only a permit names no matches."""
+    gather = FanOut.gather
+    patch.setattr(FanOut, "gather", lambda self, *arguments: gather(self, *arguments) or len(arguments) == 5)
+
+
+@found_as(MISSED)
+def a_shared_run_keeps_only_its_first_bundle(patch: Patch) -> None:
+    try_join = SharedRuns.try_join
+
+    def join_nothing(self, bundle, receipt):
+        return try_join(self, Bundle(bundle.plan) if self.groups else bundle, receipt)
+
+    patch.setattr(SharedRuns, "try_join", join_nothing)
+
+
 MUTANTS = [
     (a_repeated_delivery_gets_a_new_packet_id, 2),
     (pubrel_comes_before_the_commit, 2),
@@ -258,6 +284,12 @@ REUSED_ID_MUTANTS = [(pubcomp_comes_before_the_number_is_forgotten, 1)]
 LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 3)]
 
 LATE_VALUE_MUTANTS = [(a_stored_value_does_not_wait_for_its_predecessors, 5)]
+
+METER_MUTANTS = [
+    (a_run_has_only_the_topic_of_its_header, 1),
+    (a_permit_acknowledges_what_it_has_not_gathered, 1),
+    (a_shared_run_keeps_only_its_first_bundle, 1),
+]
 
 WILL_MUTANTS = [(a_will_is_sent_without_its_number, 5), (the_death_of_a_node_sends_no_wills, 1)]
 
