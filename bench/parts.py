@@ -194,6 +194,7 @@ def measure_mqtt(run: Run) -> Results:
     return mqtt.measure(
         run.plan,
         has_rivals=run.against is not None,
+        baseline=run.baseline,
         note_version=lambda rival, version: run.about.update({rival.lower(): version}),
         log=run.log,
     )
@@ -237,7 +238,7 @@ PARTS = {
     ),
     "curve": Part(7.0, Plan(5, 1.5, 0.2), measure_curve, curve.table),
     "perftest": Part(3.0, Plan(5, 3.0, 2.0), measure_perftest, perftest.table),
-    "mqtt": Part(6.5, Plan(5, 1.0, 0.2), measure_mqtt, mqtt_table),
+    "mqtt": Part(8.0, Plan(5, 1.0, 0.2), measure_mqtt, mqtt_table),
     "workloads": Part(
         5.0,
         Plan(3, 1.5, 0.4, only=FURTHER),

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench import generator
-from bench.clusters import READY_S_MAX, SCRATCH, WARREN, ClusterError, Warren, children_of, cpu_s
+from bench.clusters import READY_S_MAX, SCRATCH, ClusterError, Warren, children_of, cpu_s
 from bench.generator import Figures, Settings
 from bench.ports import PortBlock, is_listening
 from bench.rabbitmq import RabbitMq
@@ -47,10 +47,11 @@ class Broker:
 
 
 @contextlib.contextmanager
-def warren(nodes: int) -> Iterator[Broker]:
-    with Warren(nodes, has_mqtt=True) as cluster:
+def warren(nodes: int, checkout: Path | None = None) -> Iterator[Broker]:
+    """With a `checkout`, it is the baseline."""
+    with Warren(nodes, checkout=checkout, has_mqtt=True) as cluster:
         cluster.wait_until_settled()
-        yield Broker(WARREN, __version__, cluster.mqtt_hosts, _with_descendants(cluster.pids()))
+        yield Broker(cluster.name, __version__, cluster.mqtt_hosts, _with_descendants(cluster.pids()))
 
 
 @contextlib.contextmanager

@@ -8,6 +8,7 @@ SIZE = 64
 DEVICES = 100_000
 KEEP_ALIVE_S = 60
 RETAINED = 100_000
+CPU_TITLE = "the same: CPU, µs a delivery"
 
 
 @dataclass(slots=True, frozen=True)
@@ -20,7 +21,7 @@ class Load:
     has_rabbitmq: bool = True
 
 
-SENSORS: Settings = {"producers": 1000, "wildcard": 1, "window": 1, "qos": 1}
+SENSORS: Settings = {"producers": 1000, "wildcard": 1, "window": 1, "qos": 1, "warmup": 1}
 """Each device has a topic of its own, and waits until its message has arrived."""
 TELEMETRY = (
     Load(
@@ -28,17 +29,28 @@ TELEMETRY = (
         {
             "p50_ms": "1,000 devices to one wildcard, QoS 1, each once a second: p50, ms",
             "p99_ms": "the same: p99, ms",
-            "cpu_us": "the same: CPU, µs a delivery",
+            "cpu_us": CPU_TITLE,
         },
-        {**SENSORS, "rate": 1000, "warmup": 1},
+        {**SENSORS, "rate": 1000},
         has_rabbitmq=False,
     ),
     Load(
         "mqtt-devices",
-        {"rate": "1,000 devices at full speed: messages a second"},
+        {"rate": "1,000 devices at full speed: messages a second", "cpu_us": CPU_TITLE},
         SENSORS,
         has_rabbitmq=False,
     ),
+)
+PAIRS = Load(
+    "mqtt-pairs500",
+    {"rate": "500 pairs of devices at full speed: messages a second", "cpu_us": CPU_TITLE},
+    {**SENSORS, "producers": 500, "consumers": 500, "wildcard": 0},
+    has_rabbitmq=False,
+)
+KEPT_TELEMETRY = Load(
+    "mqtt-devices-kept",
+    {"rate": "1,000 devices on three nodes to one kept session: messages a second", "cpu_us": CPU_TITLE},
+    {**SENSORS, "kept": 1},
 )
 CLEAN = tuple(
     load
@@ -72,5 +84,6 @@ KEPT = tuple(
 )
 FLEET = "mqtt-fleet"
 REPLAY = "mqtt-replay"
-LOADS = (*TELEMETRY, *CLEAN, *KEPT)
+LOADS_BY_NODES = {1: (*TELEMETRY, PAIRS, *CLEAN), 3: (KEPT_TELEMETRY, *KEPT)}
+LOADS = tuple(load for loads in LOADS_BY_NODES.values() for load in loads)
 NAMES = (*(load.name for load in LOADS), FLEET, REPLAY)

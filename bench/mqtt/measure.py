@@ -5,21 +5,20 @@ import itertools
 import resource
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from pathlib import Path
 
 from bench.comparison import Results, Series, in_turns, progress_line
 from bench.generator import Figures, Settings
 from bench.mqtt import brokers
 from bench.mqtt.brokers import RABBITMQ, Broker
 from bench.mqtt.loads import (
-    CLEAN,
     DEVICES,
     FLEET,
     KEEP_ALIVE_S,
-    KEPT,
+    LOADS_BY_NODES,
     REPLAY,
     RETAINED,
     SIZE,
-    TELEMETRY,
     Load,
 )
 from bench.workload import Plan
@@ -36,13 +35,18 @@ SILENCE_S_MAX = 30
 
 
 def measure(
-    plan: Plan, *, has_rivals: bool, note_version: Callable[[str, str], None], log: Callable[[str], None]
+    plan: Plan,
+    *,
+    has_rivals: bool,
+    baseline: Path | None,
+    note_version: Callable[[str, str], None],
+    log: Callable[[str], None],
 ) -> Results:
     results: Results = {}
-    for nodes, loads in ((1, TELEMETRY + CLEAN), (3, KEPT)):
+    for nodes, loads in LOADS_BY_NODES.items():
         if chosen := [load for load in loads if plan.includes(load.name)]:
-            with _running(nodes, chosen, has_rivals=has_rivals) as running:
-                for rival in running[1:]:
+            with _running(nodes, chosen, baseline, has_rivals=has_rivals) as running:
+                for rival in running[1 + (baseline is not None) :]:
                     note_version(rival.name, rival.version)
                 for load in chosen:
                     results[load.name] = _compare(load, running, plan)
@@ -66,13 +70,16 @@ def _once(
 
 
 @contextlib.contextmanager
-def _running(nodes: int, loads: Sequence[Load], *, has_rivals: bool) -> Iterator[list[Broker]]:
-    """Warren first."""
+def _running(
+    nodes: int, loads: Sequence[Load], baseline: Path | None, *, has_rivals: bool
+) -> Iterator[list[Broker]]:
+    """Warren first, and then its baseline."""
     with contextlib.ExitStack() as stack:
         rivals = [stack.enter_context(brokers.mosquitto())] if has_rivals and nodes == 1 else []
         if has_rivals and any(load.has_rabbitmq for load in loads):
             rivals.append(stack.enter_context(brokers.rabbitmq(nodes)))
-        yield [stack.enter_context(brokers.warren(nodes)), *rivals]
+        checkouts = [None] if baseline is None else [None, baseline]
+        yield [*[stack.enter_context(brokers.warren(nodes, each)) for each in checkouts], *rivals]
 
 
 def _compare(load: Load, running: list[Broker], plan: Plan) -> dict[str, Series]:

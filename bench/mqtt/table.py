@@ -1,12 +1,10 @@
 """The table of the part on MQTT."""
 
-from bench.clusters import WARREN
+from bench.clusters import BASELINE, WARREN
 from bench.comparison import Results, Series
 from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
 from bench.mqtt.loads import FLEET, LOADS, REPLAY
 from bench.tables import Table, with_spread
-
-BROKERS = (WARREN, MOSQUITTO, RABBITMQ)
 
 
 def mqtt_table(results: Results) -> Table:
@@ -34,7 +32,9 @@ def mqtt_table(results: Results) -> Table:
             (REPLAY, f"{retained}: s", "seconds"),
             (REPLAY, "the same: growth of RSS, MiB", "growth_mib"),
         ]
-    return [["workload", *BROKERS]] + [
-        [title, *(with_spread(results[name].get(broker, Series()), figure) for broker in BROKERS)]
+    has_baseline = any(BASELINE in each for each in results.values())
+    brokers = (WARREN, *[BASELINE] * has_baseline, MOSQUITTO, RABBITMQ)
+    return [["workload", *brokers]] + [
+        [title, *(with_spread(results[name].get(broker, Series()), figure) for broker in brokers)]
         for name, title, figure in rows
     ]

@@ -8,7 +8,7 @@ import pytest
 
 from bench.mqtt import brokers, measure
 from bench.mqtt.brokers import Broker
-from bench.mqtt.loads import CLEAN, KEPT, TELEMETRY, Load
+from bench.mqtt.loads import CLEAN, KEPT, KEPT_TELEMETRY, TELEMETRY, Load
 from bench.workload import Plan
 
 
@@ -28,7 +28,7 @@ def test_every_subscriber_gets_every_message(broker: Broker, load: Load) -> None
     assert found["consumed"] % (few["consumers"] // few["producers"]) == 0
 
 
-@pytest.mark.parametrize("load", TELEMETRY, ids=lambda load: load.name)
+@pytest.mark.parametrize("load", [*TELEMETRY, KEPT_TELEMETRY], ids=lambda load: load.name)
 def test_one_wildcard_gets_the_messages_of_all_devices(broker: Broker, load: Load) -> None:
     few = replace(load, settings=load.settings | {"producers": 5, "warmup": 0})
     assert measure.one_round(few, broker, Plan(1, 0.2, 0), itertools.count())["consumed"] >= 5
