@@ -13,11 +13,12 @@ A connection and a channel end by the same calls, in the core and in the session
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sized
+from collections.abc import Callable, Sequence, Sized
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
 
+from node.connection.pieces import Piece, add_piece
 from node.errors import AmqpError, ResourceError
 from node.limits import (
     CLOSE_DRAIN_TIMEOUT_MS,
@@ -90,30 +91,33 @@ class ReceiveBuffer:
     A frame is handed out again only when it may be complete: to parse it at each read would be quadratic.
 
     Attributes:
+        pieces: the content, which only this class changes.
         reserved_bytes: the memory that the frame will take.
     """
 
-    __slots__ = ("_data", "_ends", "_needed_bytes", "reserved_bytes", "size_bytes")
+    __slots__ = ("_ends", "_needed_bytes", "pieces", "reserved_bytes", "size_bytes")
 
     def __init__(self) -> None:
         self.keep(b"")
 
-    def keep(self, data: bytes, needed_bytes: int = 0, ends: bytes = b"") -> None:
+    def keep(self, data: Piece, needed_bytes: int = 0, ends: bytes = b"") -> None:
         """Replace the content by the start of a frame, which has `needed_bytes` in all, as far as that is known.
 
         With `ends`, that is its largest size, and any of these bytes may end it.
         """
-        self._data: bytes | bytearray = data
+        self.pieces: Sequence[Piece] = (data,) if data else ()
         self._needed_bytes, self._ends = needed_bytes, ends
         self.size_bytes = size_bytes = len(data)
         is_growing = ends and size_bytes <= GRADUAL_RESERVE_BYTES_MAX
         self.reserved_bytes = size_bytes if is_growing or size_bytes > needed_bytes else needed_bytes
 
     def add(self, data: bytes) -> None:
-        """The pieces are joined as they come, because thousands of tiny ones would take a multiple of their size."""
-        kept = self._data if type(self._data) is bytearray else bytearray(self._data)
-        kept += data
-        self.keep(kept, self._needed_bytes, self._ends)  # type: ignore[arg-type]  # only this class sees it
+        pieces = self.pieces if isinstance(self.pieces, list) else list(self.pieces)
+        add_piece(pieces, data)
+        self.pieces = pieces
+        self.size_bytes = size_bytes = self.size_bytes + len(data)
+        is_growing = self._ends and size_bytes <= GRADUAL_RESERVE_BYTES_MAX
+        self.reserved_bytes = size_bytes if is_growing else max(size_bytes, self._needed_bytes)
 
     def take(self, data: bytes) -> bytes:
         """Take out the content followed by `data`. While the frame cannot be complete, add `data` and return b""."""
@@ -122,7 +126,7 @@ class ReceiveBuffer:
         ):
             self.add(data)
             return b""
-        data = b"".join((self._data, data))
+        data = b"".join((*self.pieces, data))
         self.keep(b"")
         return data
 
@@ -194,6 +198,8 @@ class ConnectionClosed:
 Event = TypeVar("Event")
 """The closed union of a protocol's own events. Its session matches each of them, and ends with `assert_never`."""
 EventsOf = list[Event | ConnectionClosing | ConnectionClosed]
+Chunks = list[bytes | memoryview]
+"""Output, in order. A large body is not copied into it: views refer to its log entry."""
 
 
 def _always_allow_expansion(_size_bytes: int) -> bool:
@@ -234,7 +240,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
         self._heartbeats = Heartbeats()
         self._buffer = ReceiveBuffer()
-        self._chunks: list[bytes] = []  # the output; always the same list, so that channels can share it
+        self._chunks: Chunks = []  # the output; always the same list, so that channels can share it
         self._gathered: Sized = ()  # answers that wait for `_write_gathered`; the subclass sets it once
         self._error: AmqpError | None = None  # for `finish`
 
@@ -261,6 +267,10 @@ class ProtocolConnection(ABC, Generic[Event]):
         Only a protocol whose first step is the login needs it. Any other first step is cheap to answer.
         """
         return False
+
+    def _resume(self, data: bytes, _events: EventsOf[Event], /) -> bytes:
+        """More bytes have come for the frame in the buffer. Returns what `_read` must parse."""
+        return self._buffer.take(data)
 
     def _write_gathered(self) -> None:
         """Write what `_gathered` holds, and empty it. Many answers of a turn may share a frame."""
@@ -308,7 +318,7 @@ class ProtocolConnection(ABC, Generic[Event]):
             return events
         try:
             if self.state is OPEN:
-                self._read(self._buffer.take(data) if self._buffer.size_bytes else data, events)
+                self._read(self._resume(data, events) if self._buffer.size_bytes else data, events)
             else:
                 self._receive_before_open(data, events)
         except AmqpError as error:
@@ -341,7 +351,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         """Whether there is anything to send, or the socket is to be closed."""
         return bool(self._chunks or self._gathered) or self.state is CLOSED
 
-    def data_to_send(self) -> list[bytes]:
+    def data_to_send(self) -> Chunks:
         """All output since the last call, in order."""
         if self._gathered:
             self._write_gathered()

@@ -7,6 +7,7 @@ from typing import Final, Protocol, cast
 
 from node.auth.client_address import is_loopback
 from node.config.addresses import Address
+from node.connection.lifecycle import Chunks
 from node.net.paced_input import PacedInput, paced_input_of
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
 from node.net.remains import salvage_input
@@ -241,7 +242,7 @@ class ClientSocket(asyncio.Protocol):
         elif self._is_slow_reader:
             self.resume_writing()
 
-    def write(self, chunks: list[bytes]) -> None:
+    def write(self, chunks: Chunks) -> None:
         """Send chunks in order, with one system call where that is possible."""
         if self._transport is not None and not self._is_ending and not self._transport.is_closing():
             size_bytes = len(chunks[0]) if len(chunks) == 1 else sum(map(len, chunks))

@@ -19,6 +19,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.local_reading import LocalSlices
 from node.config.addresses import Address
+from node.connection.lifecycle import Chunks
 from node.errors import InternalError
 from node.session.access.remote_grant import AccessQuestion
 from node.session.delivery.block_indexes import BlockIndexes
@@ -259,7 +260,7 @@ class Write(NamedTuple):
     """Send these chunks, in order, on the socket of `conn`."""
 
     conn: int
-    chunks: list[bytes]
+    chunks: Chunks
 
 
 class Close(NamedTuple):

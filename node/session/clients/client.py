@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.connection.lifecycle import ENDING_STATES, LOGGING_IN, ProtocolConnection
+from node.connection.lifecycle import ENDING_STATES, LOGGING_IN, Chunks, ProtocolConnection
 from node.errors import AccessRefused, AmqpError, InternalError
 from node.limits import NEVER_MS, REQUEUE_TIMEOUT_MS
 from node.message.field_types import Table, shown
@@ -317,7 +317,7 @@ class ClientSession(ClientConnection):
         """Mark the connection dirty: it may have output."""
         self.context.dirty[self.conn] = self
 
-    def charge_unread_replies(self, chunks: list[bytes]) -> None:
+    def charge_unread_replies(self, chunks: Chunks) -> None:
         """Charge output that goes to a client which is not `writable`.
 
         It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a

@@ -4,10 +4,13 @@ It tracks delivery tags, confirms and content; consumers, queues and permissions
 does not depend on its number of messages.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final
 
+from node.connection.lifecycle import Chunks
+from node.connection.pieces import Piece
 from node.errors import (
     AmqpError,
     AmqpNotImplemented,
@@ -67,7 +70,7 @@ class ChannelsShared:
 
     __slots__ = ("budget", "channels", "chunks", "confirming", "leaving", "leaving_by_number", "now_ms")
 
-    def __init__(self, message_size_bytes_max: int, chunks: list[bytes]) -> None:
+    def __init__(self, message_size_bytes_max: int, chunks: Chunks) -> None:
         self.channels: dict[int, Channel] = {}
         self.leaving: dict[Channel, int] = {}
         self.leaving_by_number: dict[int, Channel] = {}
@@ -122,10 +125,10 @@ class Channel:
         if self.is_open:
             self._shared.write(method_frame(self.number, method))
 
-    def send_content(self, frames: bytes) -> None:
-        """Send frames that `content_frames` has made for this channel."""
+    def send_content(self, *frames: bytes | memoryview) -> None:
+        """Send frames that `content_frames` and `body_frames` have made for this channel."""
         if self.is_open:
-            self._shared.chunks.append(frames)
+            self._shared.chunks += frames
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
         """Ack published messages, or nack them if not `ok`, when the output is next drained.
@@ -156,6 +159,11 @@ class Channel:
         self.end(ChannelState.CLOSED)
 
     # For the connection
+
+    @property
+    def missing_body_bytes(self) -> int:
+        """Of the message that is arriving."""
+        return 0 if self._assembly is None else self._assembly.missing_bytes
 
     def leave(self, error: AmqpError | None, events: Events) -> None:
         """Close once the session has answered all earlier events. `error` is None if the client has sent close."""
@@ -194,7 +202,26 @@ class Channel:
         elif item[0] == METHOD:
             self._receive_method(item[2], item[3], events)
         else:
-            self._receive_content(item, events)
+            assert item[0] == HEADER or item[0] == BODY, "heartbeats are the connection's"
+            self.receive_content(item[0], (item[2],), events)
+
+    def receive_content(self, kind: int, payload: Sequence[Piece], events: Events) -> None:
+        """Like `receive`, for a HEADER in one piece, or for BODY frames in any number of pieces."""
+        assembly = self._assembly
+        if assembly is None:
+            msg = "expected method frame, got non method frame instead"
+            raise UnexpectedFrame(msg)
+        try:
+            if kind == HEADER:
+                complete = assembly.add_header(bytes(payload[0]))
+            else:
+                complete = assembly.add_body(*payload)
+        except AmqpError as error:
+            raise _tag_error_with_method(error, states.BASIC_PUBLISH) from None
+        if complete:
+            run = assembly.run()
+            self._release_assembly()
+            self._receive_publish([run], events)
 
     def _receive_while_closing(self, item: Item) -> None:
         """Discard all but close and close-ok: the client may not have seen channel.close yet (AMQP 1.5.2.5)."""
@@ -239,24 +266,6 @@ class Channel:
                 error.drop_traceback()
                 return runs[:at], error
         return runs, None
-
-    def _receive_content(self, item: Item, events: Events) -> None:
-        assembly = self._assembly
-        if assembly is None:
-            msg = "expected method frame, got non method frame instead"
-            raise UnexpectedFrame(msg)
-        try:
-            if item[0] == HEADER:
-                complete = assembly.add_header(item[2])
-            else:
-                assert item[0] == BODY, "heartbeats are the connection's"
-                complete = assembly.add_body(item[2])
-        except AmqpError as error:
-            raise _tag_error_with_method(error, states.BASIC_PUBLISH) from None
-        if complete:
-            run = assembly.run()
-            self._release_assembly()
-            self._receive_publish([run], events)
 
     def _settle(
         self, outcome: Disposition, first_tag: int, last_tag: int, multiple: bool, events: Events

@@ -43,6 +43,7 @@ from node.protocols.amqp091.connection.channel import Channel, ChannelsShared
 from node.protocols.amqp091.connection.events import ChannelOpened, Event, Events, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import EXPECTED_METHODS, ChannelState, HandshakeState
+from node.protocols.amqp091.wire.body_frames import body_channel, take_payloads
 from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.link_methods import ORIGINALS_CAPABILITY
 from node.protocols.amqp091.wire.methods import (
@@ -198,6 +199,23 @@ class Connection(ProtocolConnection[Event]):
             self._shared.write(handshake.start_frame(self._options, is_certified=bool(self._certified_user)))
             self.step = HandshakeState.STARTING
         return len(header)
+
+    def _resume(self, data: bytes, events: Events) -> bytes:
+        """The frames of a large body are not joined and cut again: its message takes views of what was read."""
+        buffer = self._buffer
+        channel = (
+            self.channels.get(body_channel(buffer.pieces[0])) if self._shared.budget.partial_bytes else None
+        )
+        if channel is None:
+            return buffer.take(data)
+        payloads, rest = take_payloads(buffer, data, channel.missing_body_bytes, self.frame_max)
+        if payloads:
+            self._shared.now_ms = self.now_ms
+            try:
+                channel.receive_content(BODY, payloads, events)
+            except AmqpError as error:
+                self._refuse((BODY, channel.number, b""), error, events)
+        return rest
 
     def _read(self, data: bytes, events: Events) -> None:
         self._shared.now_ms = self.now_ms

@@ -7,6 +7,7 @@ arrive one by one, and malformed ones, so that each gets the right error.
 import struct
 from typing import Final
 
+from node.connection.pieces import Piece, add_piece
 from node.errors import AmqpNotImplemented, FrameError, PreconditionFailed, ResourceError, UnexpectedFrame
 from node.limits import ASSEMBLY_MESSAGES_MAX, MESSAGE_SIZE_BYTES_MAX
 from node.message.codec import check_header, is_special
@@ -19,9 +20,6 @@ _RECORD: Final = struct.Struct(">II")
 _CLASS_BASIC: Final = 60
 _FLAGS_BYTES: Final = 1
 IMMEDIATE: Final = 2
-PIECE_BYTES_MIN: Final = 1024
-"""A body frame with fewer bytes than this is joined with its neighbours. So thousands of small frames do not become
-thousands of objects."""
 
 
 def parse_publish(args: bytes) -> Destination:
@@ -98,11 +96,15 @@ class Assembly:
         self.args = args
         self._budget = budget
         self._header: bytes | None = None
-        # The pieces of the body. One buffer would be copied each time it grows.
-        self._pieces: list[bytes | bytearray] = []
+        self._pieces: list[Piece] = []  # of the body
         self._received_bytes = 0
         self._body_bytes = 0
         self._reserved_bytes = 0
+
+    @property
+    def missing_bytes(self) -> int:
+        """Of the body; 0 until the header has come."""
+        return self._body_bytes - self._received_bytes
 
     def add_header(self, payload: bytes) -> bool:
         """Take the header frame. Returns whether the message is complete. Raises 505, 501, 502, 406, 506."""
@@ -120,21 +122,18 @@ class Assembly:
         self._budget.partial_bytes += body_bytes
         return body_bytes == 0
 
-    def add_body(self, payload: bytes) -> bool:
-        """Take a body frame. Returns whether the message is complete. Raises 505, 501, 506."""
+    def add_body(self, *pieces: Piece) -> bool:
+        """Take the payload of body frames. Returns whether the message is complete. Raises 505, 501, 506."""
         if self._header is None:
             raise self.wrong_frame_error()
-        if self._received_bytes + len(payload) > self._body_bytes:
+        size_bytes = sum(map(len, pieces))
+        if size_bytes > self.missing_bytes:
             msg = "content body frame exceeds remaining content size"
             raise FrameError(msg)
-        self._reserve_bytes(len(payload))
-        self._received_bytes += len(payload)
-        if len(payload) >= PIECE_BYTES_MIN:
-            self._pieces.append(payload)
-        elif self._pieces and isinstance(self._pieces[-1], bytearray):
-            self._pieces[-1] += payload
-        else:
-            self._pieces.append(bytearray(payload))
+        self._reserve_bytes(size_bytes)
+        self._received_bytes += size_bytes
+        for piece in pieces:
+            add_piece(self._pieces, piece)
         return self._received_bytes == self._body_bytes
 
     def wrong_frame_error(self) -> UnexpectedFrame:

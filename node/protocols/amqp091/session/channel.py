@@ -12,6 +12,7 @@ from node.message.nesting import estimate_memory_bytes
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
+from node.protocols.amqp091.wire.body_frames import SHARED_BODY_BYTES_MIN, detach_body
 from node.protocols.amqp091.wire.link_methods import LinkDeliveries
 from node.protocols.amqp091.wire.methods import (
     BasicCancel,
@@ -146,11 +147,15 @@ class AmqpChannel(ClientChannel):
         """`head` and `tail` are the parts of the method before its delivery tag, and after its routing key."""
         wire, unacked = self.wire, self.wire.unacked
         count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivery is not None]
-        frames, _ = codec.content_frames(
-            data, offset, count, wire.number, head, tag, flags, tail, self._connection.frame_max
-        )
+        frame_max, body = self._connection.frame_max, None
+        if count == 1 and len(data) > SHARED_BODY_BYTES_MIN:
+            data, offset, body = detach_body(data, offset, wire.number, frame_max)
+        frames, _ = codec.content_frames(data, offset, count, wire.number, head, tag, flags, tail, frame_max)
         wire.send_content(frames)
         self.count_output(len(frames))
+        if body:
+            wire.send_content(*body)
+            self.count_output(sum(map(len, body)))
         if holder:
             unacked.record(holder, piece.first_id, count)
         else:

@@ -3,6 +3,7 @@
 import struct
 from operator import itemgetter
 
+from node.connection.lifecycle import Chunks
 from node.message.channel_events import ChannelHandle
 from node.protocols.amqp10.connection.events import Events, MemoryGrew
 from node.protocols.amqp10.connection.transactions import Transactions
@@ -36,7 +37,7 @@ class SharedOutput:
         "held_bytes", "leaving", "message_bytes_max", "now_ms", "outcomes", "partial_bytes", "transactions",
     )  # fmt: skip
 
-    def __init__(self, chunks: list[bytes], message_bytes_max: int) -> None:
+    def __init__(self, chunks: Chunks, message_bytes_max: int) -> None:
         self.message_bytes_max = message_bytes_max
         self.now_ms = 0
         self.has_peer_failed = False

@@ -12,6 +12,7 @@ from node.connection.lifecycle import (
     LEAVING,
     LOGGING_IN,
     OPEN,
+    Chunks,
     ProtocolConnection,
     State,
 )
@@ -151,7 +152,7 @@ class Connection(ProtocolConnection[Event]):
         if self.state is not CLOSED:
             self._chunks += frames
 
-    def data_to_send(self) -> list[bytes]:
+    def data_to_send(self) -> Chunks:
         """On a WebSocket, each element is one frame."""
         output = super().data_to_send()
         return output if self._options.is_websocket or not output else [b"".join(output)]

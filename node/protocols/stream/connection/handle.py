@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any, Generic, TypeVar
 
-from node.connection.lifecycle import EventsOf
+from node.connection.lifecycle import Chunks, EventsOf
 from node.errors import AmqpError
 from node.message.channel_events import ChannelClosed, ChannelClosing, ChannelEvent
 from node.protocols.stream.wire import frames
@@ -27,7 +27,7 @@ class SharedConnectionState(Generic[EventT]):
         consumer_update_count: how often ConsumerUpdate was sent.
     """
 
-    chunks: list[bytes]
+    chunks: Chunks
     frame_max: int
     handles: dict["Handle", None] = field(default_factory=dict)
     events: EventsOf[EventT | ChannelEvent] = field(default_factory=list)

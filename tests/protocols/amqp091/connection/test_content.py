@@ -7,9 +7,9 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.connection.pieces import PIECE_BYTES_MIN
 from node.errors import AmqpError
 from node.protocols.amqp091.connection.content import (
-    PIECE_BYTES_MIN,
     Assembly,
     AssemblyBudget,
 )
