@@ -31,6 +31,7 @@ BULK_PIECES = RELEASE_1_0  # a large message between peers may come in pieces
 INCARNATIONS = RELEASE_1_0  # a group notes those of its log, and so do streams and the checkpoints of links
 LEASES = RELEASE_1_0  # a node acts on its copy of the metadata only under one, and changes wait for that
 STANDBYS = RELEASE_1_0  # also a retirement and a predecessor
+BARE_PAYLOADS = RELEASE_1_2  # large payloads may follow their envelope, without frames around them
 
 _VERSION_LAYOUT = struct.Struct(">I")
 

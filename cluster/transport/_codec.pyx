@@ -397,5 +397,10 @@ cdef class Codec:
         return envelope if span.at == span.end and frame.at == frame.end else None
 
 
+def uninitialized(Py_ssize_t size_bytes):
+    """Like `bytes`, without the zeros. The caller must overwrite all of it."""
+    return PyBytes_FromStringAndSize(NULL, size_bytes)
+
+
 cdef dict index(shapes):
     return {key: Shape(shape) for shape in shapes if shape is not None for key in (shape.cls, shape.number)}

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import sys
 import time
 from collections.abc import Iterator
 
@@ -12,7 +11,7 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
-from cluster.transport.pieces import UNSPLIT_BYTES_MAX, to_frames
+from cluster.transport.pieces import INLINE_BYTES_MAX, PIECE_BYTES, to_messages
 from cluster.transport.polled import PolledCall
 from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, answer_bytes
 from cluster.wire import peer_pb2 as pb
@@ -25,13 +24,13 @@ PIECES_DRAIN_S = 10.0
 
 
 class BulkLane:
-    """One stream. `run` must be running. `takes_pieces`: the peer's release knows them (pieces.py)."""
+    """One stream. `run` must be running. `version` is the newest one that the peer's program knows."""
 
-    def __init__(self, call: Call, *, takes_pieces: bool) -> None:
+    def __init__(self, call: Call, *, version: int) -> None:
         self.queue = SendQueue()
-        self._unsplit_bytes_max = UNSPLIT_BYTES_MAX if takes_pieces else sys.maxsize
+        self._version = version
         self._remaining_pieces: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
-        self._fetch_reply_bytes = 0  # of that envelope
+        self._pieces_bytes = self._fetch_reply_bytes = 0  # of that envelope
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
         self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
@@ -93,7 +92,9 @@ class BulkLane:
         for frame in frames:
             await self._call.writable()
             self._call.begin_write(frame)
-        self._remaining_pieces, self._backlog_until_s = None, time.monotonic() + PIECES_DRAIN_S
+        self._remaining_pieces = None
+        if self._pieces_bytes > PIECE_BYTES:
+            self._backlog_until_s = time.monotonic() + PIECES_DRAIN_S
 
     def _write_next(self) -> None:
         before = self.queue.bytes
@@ -101,8 +102,9 @@ class BulkLane:
         self._write(envelope, before - self.queue.bytes)
 
     def _write(self, envelope: Envelope, size: int) -> None:
-        if size > self._unsplit_bytes_max:
-            self._remaining_pieces, self._fetch_reply_bytes = to_frames(envelope), answer_bytes(envelope)
+        if size > INLINE_BYTES_MAX and (messages := to_messages(envelope, size, self._version)):
+            self._remaining_pieces = messages
+            self._pieces_bytes, self._fetch_reply_bytes = size, answer_bytes(envelope)
             self.queue.filled.set()
             return
         try:

@@ -75,6 +75,8 @@ SERVER_OPTIONS: list[tuple[str, int]] = [
     # By itself, gRPC lets a peer send ever more ahead of what this node reads, and keeps that in memory.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
+    # Each frame of HTTP/2 becomes an object of its own, and the default is 16 KiB.
+    ("grpc.http2.max_frame_size", STREAM_WINDOW_BYTES),
     # With SO_REUSEPORT a second process could listen on the port of the first without an error.
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),

@@ -16,7 +16,6 @@ import grpc
 
 from cluster.backoff import Backoff
 from cluster.replication.envelope import Envelope
-from cluster.replication.version import BULK_PIECES
 from cluster.transport.bulk_lane import BulkLane
 from cluster.transport.channels import open_bulk_channel, open_channel, target_of
 from cluster.transport.codec import to_bytes
@@ -209,7 +208,7 @@ class PeerConnection:
         except BaseException:
             await channels.close()
             raise
-        lane = BulkLane(bulk, takes_pieces=answer.version >= BULK_PIECES)
+        lane = BulkLane(bulk, version=answer.version)
         return _Streams(channels, control, SendQueue(), lane, answer)
 
     async def _is_peer_process_dead(self) -> bool:

@@ -25,7 +25,7 @@ from cluster.transport.authentication import (
     PeerAuthenticator,
 )
 from cluster.transport.codec import from_bytes
-from cluster.transport.frames import PIECE_TAG, split
+from cluster.transport.frames import ANNOUNCEMENT_TAG, PIECE_TAG, split
 from cluster.transport.hello import (
     ANY_NODE_ID,
     DISCOVERY,
@@ -111,7 +111,7 @@ class PeerServicer:
                 if sender not in self._peers or self._boots[sender] != boot:
                     return  # it was removed or replaced, and the reply to its next hello tells it so
                 try:
-                    if raw[:1] != PIECE_TAG:
+                    if raw[:1] not in (ANNOUNCEMENT_TAG, PIECE_TAG):
                         self._receive(from_bytes(raw, sender, boot, receiver))
                     elif not await self._receive_in_pieces(raw, hello, context):
                         return
@@ -200,15 +200,17 @@ class PeerServicer:
 
     async def _receive_in_pieces(self, first: bytes, hello: pb.Hello, context: Context) -> bool:
         """Receive an envelope with large payloads. False: the stream is over."""
-        raw: object = first
         with closing(Reassembly(self._payload_admission)) as assembly:
-            while isinstance(raw, bytes) and raw[:1] == PIECE_TAG:
+            await assembly.add(first)
+            while not assembly.is_complete:
+                raw: object = await context.read()
+                if not isinstance(raw, bytes):
+                    return False
                 await assembly.add(raw)
-                raw = await context.read()
             sender, boot = hello.node, hello.boot
-            if not isinstance(raw, bytes) or sender not in self._peers or self._boots[sender] != boot:
+            if sender not in self._peers or self._boots[sender] != boot:
                 return False
-            self._receive(assembly.envelope(raw, sender=sender, boot=boot, receiver=self._identity.node))
+            self._receive(assembly.envelope(sender=sender, boot=boot, receiver=self._identity.node))
             await asyncio.sleep(0)  # the turn hands it to the disk, which counts it from then on
         return True
 

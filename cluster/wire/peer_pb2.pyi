@@ -31,16 +31,18 @@ class QueryResponse(_message.Message):
     def __init__(self, content: _Optional[bytes] = ...) -> None: ...
 
 class Frame(_message.Message):
-    __slots__ = ("hello", "envelope", "piece", "data")
+    __slots__ = ("hello", "envelope", "piece", "announcement", "data")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     ENVELOPE_FIELD_NUMBER: _ClassVar[int]
     PIECE_FIELD_NUMBER: _ClassVar[int]
+    ANNOUNCEMENT_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     envelope: Envelope
     piece: Piece
+    announcement: Announcement
     data: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., piece: _Optional[_Union[Piece, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., piece: _Optional[_Union[Piece, _Mapping]] = ..., announcement: _Optional[_Union[Announcement, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Piece(_message.Message):
     __slots__ = ("item", "size")
@@ -49,6 +51,14 @@ class Piece(_message.Message):
     item: int
     size: int
     def __init__(self, item: _Optional[int] = ..., size: _Optional[int] = ...) -> None: ...
+
+class Announcement(_message.Message):
+    __slots__ = ("envelope", "payloads")
+    ENVELOPE_FIELD_NUMBER: _ClassVar[int]
+    PAYLOADS_FIELD_NUMBER: _ClassVar[int]
+    envelope: Envelope
+    payloads: _containers.RepeatedCompositeFieldContainer[Piece]
+    def __init__(self, envelope: _Optional[_Union[Envelope, _Mapping]] = ..., payloads: _Optional[_Iterable[_Union[Piece, _Mapping]]] = ...) -> None: ...
 
 class Hello(_message.Message):
     __slots__ = ("cluster", "protocol", "node", "boot", "target", "lane", "mark", "cluster_id", "version", "revision", "roster", "address", "profile", "question")

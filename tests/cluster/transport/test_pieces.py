@@ -9,20 +9,23 @@ import pytest
 
 from cluster.raft.rpc import AppendEntries, Heartbeat
 from cluster.replication.envelope import Batch, Envelope
-from cluster.replication.version import RELEASE_0_5, RELEASE_1_0
+from cluster.replication.version import RELEASE_0_5, RELEASE_1_0, RELEASE_1_2
 from cluster.transport import pieces
-from cluster.transport.frames import join
+from cluster.transport.codec import to_bytes, to_frame
+from cluster.transport.frames import ANNOUNCEMENT_TAG, PIECE_TAG, join
 from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
-from cluster.transport.pieces import PIECE_BYTES, Admission, Reassembly, to_frames
+from cluster.transport.pieces import INLINE_BYTES_MAX, PIECE_BYTES, Admission, Reassembly, to_messages
+from cluster.transport.send_queue import bulk_bytes
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
 from tests.net.loops import until
 from tests.ports import free_ports
 
-LARGE = random.Random(1).randbytes(PIECE_BYTES) * 3 + b"end"
+LARGE = random.Random(1).randbytes(PIECE_BYTES) * 2 + b"end"
+MEDIUM = LARGE[: INLINE_BYTES_MAX + 1]
 
 
 def _envelope(*payloads: bytes) -> Envelope:
@@ -30,11 +33,17 @@ def _envelope(*payloads: bytes) -> Envelope:
     return Envelope(1, 11, 22, [(1, AppendEntries(1, 2, 1, 0, 0, 0, entries))], [Batch(2, b"small")])
 
 
-async def _is_assembled(frames: list[bytes]) -> bool:
+def _messages(envelope: Envelope, version: int = RELEASE_1_2) -> list[bytes]:
+    return list(to_messages(envelope, bulk_bytes(envelope), version) or [to_bytes(envelope)])
+
+
+async def _assemble(messages: list[bytes]) -> Envelope:
     assembly = Reassembly(Admission(lambda: 1))
-    for frame in frames[:-1]:
-        await assembly.add(frame)
-    return assembly.envelope(frames[-1], sender=1, boot=11, receiver=2) == _envelope(LARGE)
+    for message in messages:
+        assert not assembly.is_complete
+        await assembly.add(message)
+    assert assembly.is_complete
+    return assembly.envelope(sender=1, boot=11, receiver=2)
 
 
 async def _carry(envelopes: list[Envelope], version: int, received: list[Envelope]) -> None:
@@ -62,23 +71,55 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
 
 
 @pytest.mark.usefixtures("_each_api")
-@pytest.mark.parametrize("version", [RELEASE_0_5, RELEASE_1_0])
+@pytest.mark.parametrize("version", [RELEASE_0_5, RELEASE_1_0, RELEASE_1_2])
 def test_envelopes_arrive_whole_and_in_order(version: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer of an older release gets no pieces."""
+    """A peer gets only the frames that its release knows."""
     added, add = [], Reassembly.add
-    monkeypatch.setattr(Reassembly, "add", lambda self, raw: (added.append(1), add(self, raw))[1])
-    payloads = [(LARGE, b"", LARGE[1:]), (b"between",), (LARGE[2:],)]
+    monkeypatch.setattr(Reassembly, "add", lambda self, raw: (added.append(raw[:1]), add(self, raw))[1])
+    payloads = [(LARGE, b"", LARGE[1:]), (b"between",), (LARGE[2:], MEDIUM, b"last"), (MEDIUM,)]
     received: list[Envelope] = []
     asyncio.run(_carry([_envelope(*each) for each in payloads], version, received))
     assert received == [_envelope(*each) for each in payloads]
-    assert bool(added) is (version == RELEASE_1_0)
+    assert added[:1] == {RELEASE_0_5: [], RELEASE_1_0: [PIECE_TAG], RELEASE_1_2: [ANNOUNCEMENT_TAG]}[version]
+
+
+def test_payload_of_one_piece_is_copied_by_neither_end() -> None:
+    head, bare = _messages(_envelope(MEDIUM))
+    assert len(head) < 100
+    assert bare is MEDIUM
+    ((_, append),) = asyncio.run(_assemble([head, bare])).messages
+    assert append.entries[0].data is MEDIUM
+
+
+def test_many_small_payloads_stay_in_one_frame() -> None:
+    for count in (2, 5):
+        envelope = _envelope(*[MEDIUM[1:]] * count)
+        assert _messages(envelope) == [to_bytes(envelope)]
+
+
+@pytest.mark.parametrize(
+    ("payloads", "bare"),
+    [
+        ([pb.Piece(item=0, size=4)], [b"ab", b"cde"]),
+        ([pb.Piece(item=0, size=2)] * 2, [b"ab", b"cd"]),
+        ([pb.Piece(item=0, size=1 << 31)], [b"ab"]),
+        ([pb.Piece(item=1, size=2)], [b"ab"]),
+        ([pb.Piece(item=2, size=2)], [b"ab"]),
+    ],
+    ids=["too long", "twice", "too large", "place is taken", "no place"],
+)
+def test_payloads_that_differ_from_their_announcement_are_refused(payloads, bare) -> None:
+    frame, data = to_frame(_envelope(b""))
+    head = join(pb.Frame(announcement=pb.Announcement(envelope=frame.envelope, payloads=payloads)), data)
+    with pytest.raises(ValueError, match="piece"):
+        asyncio.run(_assemble([head, *bare]))
 
 
 def test_large_payload_is_copied_once_between_two_nodes() -> None:
-    payload = bytes(15 << 20)
+    payload = bytes(30 << 20)
     tracemalloc.start()
     try:
-        asyncio.run(_carry([_envelope(payload)], RELEASE_1_0, []))
+        asyncio.run(_carry([_envelope(payload)], RELEASE_1_2, []))
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
@@ -87,16 +128,16 @@ def test_large_payload_is_copied_once_between_two_nodes() -> None:
 
 @pytest.mark.parametrize("fault", ["lacks a piece", "has one twice", "is too large", "has no place"])
 def test_pieces_that_do_not_add_up_are_refused(fault: str) -> None:
-    frames = list(to_frames(_envelope(LARGE)))
-    assert asyncio.run(_is_assembled(frames))
+    frames = _messages(_envelope(LARGE), RELEASE_1_0)
+    assert asyncio.run(_assemble(frames)) == _envelope(LARGE)
     wrong = {
         "lacks a piece": frames[1:],
         "has one twice": [frames[0], *frames],
         "is too large": [join(pb.Frame(piece=pb.Piece(size=1 << 31)), [b"x"]), frames[-1]],
-        "has no place": [*frames[:-1], *to_frames(Envelope(1, 11, 22, [(1, Heartbeat(1, 2, 1, 1))]))],
+        "has no place": [*frames[:-1], to_bytes(Envelope(1, 11, 22, [(1, Heartbeat(1, 2, 1, 1))]))],
     }
     with pytest.raises(ValueError, match="piece"):
-        asyncio.run(_is_assembled(wrong[fault]))
+        asyncio.run(_assemble(wrong[fault]))
 
 
 def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room(
@@ -109,7 +150,9 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
 
     async def receive() -> None:
         with closing(Reassembly(admission)) as assembly:
-            for frame in list(to_frames(_envelope(LARGE)))[:-1]:
+            head, *bare = _messages(_envelope(LARGE))
+            await assembly.add(head)
+            for frame in bare:
                 await assembly.add(frame)
                 held.append(sum(each.size_bytes for each in admission.admitted))
                 await asyncio.sleep(0)
@@ -135,7 +178,7 @@ def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def begin_two() -> None:
         for _ in range(2):
-            await Reassembly(admission).add(next(to_frames(_envelope(LARGE))))
+            await Reassembly(admission).add(_messages(_envelope(LARGE), RELEASE_1_0)[0])
 
     asyncio.run(begin_two())
     assert len(admission.admitted) == 2
@@ -144,5 +187,5 @@ def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_stalled_disk_stops_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pieces, "ADMISSION_WAIT_S_MAX", 0.01)
     assembly = Reassembly(Admission(lambda: 0))
-    asyncio.run(assembly.add(next(to_frames(_envelope(LARGE)))))
+    asyncio.run(assembly.add(_messages(_envelope(LARGE), RELEASE_1_0)[0]))
     assert assembly.size_bytes == len(LARGE)
