@@ -305,6 +305,11 @@ class Node:
 
     def _build_resource_alarms(self) -> None:
         self._memory_holders = MemoryHolders(self._view, root=self, program_bytes=self._baseline_rss_bytes)
+        context = self._core.frontend.context
+        admission = self._payload_admission = Admission(
+            lambda: context.memory.own_room.budget_bytes // 2 - self._writer.unwritten_bytes,
+            self._writer.watch,
+        )
         self._alarms = ResourceAlarms(
             self._config,
             self._core,
@@ -314,6 +319,7 @@ class Node:
             out_of_memory=self._out_of_memory,
             holders=self._memory_holders,
             on_failure=self._fail,
+            large_bytes=lambda: context.counters.large_bytes + admission.total_bytes,
         )
         self._links.follow_memory_limit(self._memory_limit.size_bytes)
         self._memory_limit.followers += (self._on_memory_limit, self._links.follow_memory_limit, swap.resize)
@@ -366,13 +372,7 @@ class Node:
             ),
             on_query=self._queries.answer_peer,
             admit=partial(admit, host.membership, host.health, host.groups[METADATA_GROUP]),
-            admission=Admission(
-                lambda: (
-                    self._core.frontend.context.memory.own_room.budget_bytes // 2
-                    - self._writer.unwritten_bytes
-                ),
-                self._writer.watch,
-            ),
+            admission=self._payload_admission,
         )
         self._core.relay.unsent_bytes = self._network.answer_bytes
         self._roster_follower = RosterFollower(

@@ -39,6 +39,14 @@ MMAP_THRESHOLD_DIVISOR = 1024
 """A block is also large if it takes one of so many parts of RLIMIT_DATA."""
 FREE_TOP_BYTES_MAX = 16 << 20
 """So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
+KEPT_BLOCK_BYTES_MAX = 32 << 20
+KEPT_TOP_BYTES_MAX = 128 << 20
+"""In place of these two, while large messages flow. glibc allows no higher threshold for blocks."""
+KEPT_FLOW_BYTES_MIN = 8 << 20
+KEPT_MS = 10_000
+"""Whenever so many more bytes of large messages have come, the heap is kept for so long."""
+KEPT_ROOM_BYTES_MIN = 2 * KEPT_TOP_BYTES_MAX
+"""Keeping begins only with so much free memory, and ends below half of it."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
 _GEN2_THRESHOLD_OFF = (1 << 31) - 1
@@ -312,10 +320,51 @@ def tune_malloc() -> None:
         process_limit(resource.RLIMIT_DATA) // MMAP_THRESHOLD_DIVISOR or MMAP_THRESHOLD_BYTES,
         MMAP_THRESHOLD_BYTES,
     )
+    _set_malloc_options({_MMAP_THRESHOLD: large_bytes, _TRIM_THRESHOLD: FREE_TOP_BYTES_MAX, _ARENA_MAX: 1})
+
+
+def keep_heap(is_kept: bool) -> None:
+    """Let malloc reuse large blocks, or end that and give them back."""
+    if is_kept:
+        _set_malloc_options({_MMAP_THRESHOLD: KEPT_BLOCK_BYTES_MAX, _TRIM_THRESHOLD: KEPT_TOP_BYTES_MAX})
+    else:
+        tune_malloc()
+        trim()
+
+
+def _set_malloc_options(options: dict[int, int]) -> None:
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
-        _LIBC.mallopt(_MMAP_THRESHOLD, large_bytes)
-        _LIBC.mallopt(_TRIM_THRESHOLD, FREE_TOP_BYTES_MAX)
-        _LIBC.mallopt(_ARENA_MAX, 1)
+        for option, value in options.items():
+            _LIBC.mallopt(option, value)
+
+
+class HeapKeeper:
+    """Keeps freed blocks while large messages flow and memory is ample. Fresh pages cost more than a copy into them.
+
+    What is kept is resident, so the memory alarm counts it. RLIMIT_DATA and RLIMIT_AS would count it even after a trim,
+    so nothing is kept under them.
+    """
+
+    def __init__(
+        self, keep: Callable[[bool], None] = keep_heap, process_limit: Callable[[int], int] = process_limit
+    ) -> None:
+        self._keep, self._process_limit = keep, process_limit
+        self._counted_bytes = self._until_ms = 0
+        self._is_kept = False
+
+    def poll(self, now_ms: int, *, large_bytes: int, free_bytes: int) -> None:
+        """Call this a few times a second, with the total of all large messages so far, and the alarm's `free_bytes`."""
+        if large_bytes - self._counted_bytes >= KEPT_FLOW_BYTES_MIN:
+            self._counted_bytes, self._until_ms = large_bytes, now_ms + KEPT_MS
+        room_bytes_min = KEPT_ROOM_BYTES_MIN // 2 if self._is_kept else KEPT_ROOM_BYTES_MIN
+        is_kept = (
+            now_ms < self._until_ms
+            and free_bytes >= room_bytes_min
+            and not any(map(self._process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
+        )
+        if is_kept != self._is_kept:
+            self._is_kept = is_kept
+            self._keep(is_kept)
 
 
 def set_stack_size() -> None:

@@ -9,7 +9,16 @@ from pathlib import Path
 
 import pytest
 
-from node.system.memory import TRIM_POLLS_MAX, CycleCollector, HeapTrimmer, MemoryLimit, usable_bytes
+from node.system.memory import (
+    KEPT_MS,
+    KEPT_ROOM_BYTES_MIN,
+    TRIM_POLLS_MAX,
+    CycleCollector,
+    HeapKeeper,
+    HeapTrimmer,
+    MemoryLimit,
+    usable_bytes,
+)
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
@@ -61,6 +70,46 @@ def test_heap_is_trimmed_now_and_then_without_large_messages() -> None:
     for _ in range(3 * TRIM_POLLS_MAX + 1):
         trimmer.poll(0)
     assert len(given) == 3
+
+
+def test_heap_is_kept_only_while_large_messages_flow() -> None:
+    calls: list[tuple[int, bool]] = []
+    keeper = HeapKeeper(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: 0)
+    for now_ms, large_mib in ((1, 7), (2, 8), (KEPT_MS, 16), (2 * KEPT_MS - 1, 17), (2 * KEPT_MS, 17)):
+        keeper.poll(now_ms, large_bytes=large_mib * MIB, free_bytes=KEPT_ROOM_BYTES_MIN)
+    assert calls == [(2, True), (2 * KEPT_MS, False)]
+
+
+@pytest.mark.parametrize(
+    ("rlimit_bytes", "expected"), [(0, [(1, True), (3, False), (5, True)]), (1 << 40, [])]
+)
+def test_heap_is_kept_only_while_memory_is_ample(rlimit_bytes: int, expected: list[tuple[int, bool]]) -> None:
+    calls: list[tuple[int, bool]] = []
+    keeper = HeapKeeper(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: rlimit_bytes)
+    for now_ms, share in enumerate((0.9, 1, 0.5, 0.4, 0.9, 1)):
+        keeper.poll(now_ms, large_bytes=100 * MIB, free_bytes=int(share * KEPT_ROOM_BYTES_MIN))
+    assert calls == expected
+
+
+REUSE = """
+from node.system.memory import keep_heap, tune_malloc, usage
+
+tune_malloc()
+before = usage().resident
+for is_kept in (True, False):
+    keep_heap(is_kept)
+    blocks = [bytes([number]) * (10 << 20) for number in range(4)]
+    del blocks
+    print(usage().resident - before >> 20)
+"""
+
+
+@pytest.mark.skipif(not hasattr(ctypes.CDLL(None), "malloc_trim"), reason="this C library cannot trim")
+def test_kept_blocks_stay_resident_until_keeping_ends() -> None:
+    result = subprocess.run([sys.executable, "-c", REUSE], capture_output=True, check=True, text=True)
+    kept_mib, later_mib = map(int, result.stdout.split())
+    assert kept_mib >= 39
+    assert later_mib <= 16
 
 
 KEPT = """

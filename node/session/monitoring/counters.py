@@ -33,6 +33,7 @@ EAGERLY_COUNTED_QUEUES_MAX = 1000
 UNCOUNTED_ROUTES_MAX: Final = 4
 
 SIZE_BUCKETS_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
+LARGE_MESSAGE_BYTES: Final = 100_000
 
 _Key = TypeVar("_Key", bound=Hashable)
 
@@ -198,6 +199,12 @@ class NodeCounters:
         self._checked_routes_version = -1  # of the routes, when all `queues` were last looked up
         self._flush_route_counts, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
+
+    @property
+    def large_bytes(self) -> int:
+        """At least so many bytes were published in messages above `LARGE_MESSAGE_BYTES`."""
+        buckets = zip(SIZE_BUCKETS_BYTES, self.sizes.counts[1:], strict=True)
+        return sum([least * count for least, count in buckets if least >= LARGE_MESSAGE_BYTES])
 
     def vhost(self, name: str) -> Traffic:
         return self._traffic_of(self.vhosts, name)
