@@ -23,6 +23,7 @@ FURTHER = (
     "small",
     "four",
     "1m",
+    "10m",
     "hundred",
     "fanout",
     "backlog",
@@ -125,6 +126,13 @@ WORKLOADS: tuple[Workload, ...] = (
     ),
     Workload("16k", "16 KiB messages", {"size": 16 << 10}),
     Workload("1m", "1 MiB messages, 50 in flight", {"size": 1 << 20, "window": 50, "prefetch": 50, "ack": 5}),
+    Workload(
+        "10m",
+        "10 MiB messages, 5 in flight",
+        # A shorter round would count only a few messages.
+        {"size": 10 << 20, "window": 5, "prefetch": 5, "ack": 1, "seconds": 5, "warmup": 1},
+        quick={"seconds": 2},
+    ),
     Workload("acks", "single acks", {"ack": 1}),
     Workload("four", "4 publishers, 4 consumers, 4 queues", _pairs(4, 1024, 4)),
     Workload("shared", "4 publishers, 4 consumers, 1 queue", _pairs(4, 1024, 1)),
