@@ -77,7 +77,7 @@ class PolledCall(Generic[Reply]):
         self._call.operate((_cygrpc.SendMessageOperation(message, 0),), _WRITE_TAG)
         self._in_flight.add(_WRITE_TAG)
         self.is_writing = True
-        self._loop.call_soon(self._poll)
+        self._loop.call_soon(self.is_writable)
 
     async def writable(self) -> None:
         await self._await_result(_WRITE_TAG)
