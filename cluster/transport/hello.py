@@ -45,6 +45,8 @@ IDLE_CONNECTION_TIMEOUT_MS = 5_000
 
 STREAM_WINDOW_BYTES = 2 << 20
 """What a peer may send ahead on a stream: 200 MiB a second, if a round trip takes 10 ms."""
+HTTP2_FRAME_BYTES_MAX = 128 << 10
+"""Each frame becomes an object of its own, so the default of 16 KiB is slow. But any caller may begin to send one."""
 
 _SHARED_OPTIONS: list[tuple[str, int]] = [
     ("grpc.max_send_message_length", -1),
@@ -75,8 +77,7 @@ SERVER_OPTIONS: list[tuple[str, int]] = [
     # By itself, gRPC lets a peer send ever more ahead of what this node reads, and keeps that in memory.
     ("grpc.http2.bdp_probe", 0),
     ("grpc.http2.lookahead_bytes", STREAM_WINDOW_BYTES),
-    # Each frame of HTTP/2 becomes an object of its own, and the default is 16 KiB.
-    ("grpc.http2.max_frame_size", STREAM_WINDOW_BYTES),
+    ("grpc.http2.max_frame_size", HTTP2_FRAME_BYTES_MAX),
     # With SO_REUSEPORT a second process could listen on the port of the first without an error.
     ("grpc.so_reuseport", 0),
     ("grpc.http2.min_ping_interval_without_data_ms", KEEPALIVE_MS // 2),

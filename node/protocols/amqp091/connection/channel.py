@@ -126,7 +126,7 @@ class Channel:
             self._shared.write(method_frame(self.number, method))
 
     def send_content(self, *frames: bytes | memoryview) -> None:
-        """Send frames that `content_frames` and `body_frames` have made for this channel."""
+        """Send frames that `content_frames` and `detach_body` have made for this channel."""
         if self.is_open:
             self._shared.chunks += frames
 
