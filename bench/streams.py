@@ -127,7 +127,10 @@ def write_and_replay(contender: Contender, messages: Settings, plan: Plan) -> Fi
 
 
 def _disk_traffic(cluster: Cluster) -> Figures:
-    """The bytes so far of the mean node, each of which has a replica. They are unknown if somebody else runs it."""
+    """The bytes so far of the mean node, each of which has a replica. They are unknown if somebody else runs it.
+
+    Where a store reuses freed pages, Linux counts each large folio that changes as a whole. The disk gets less.
+    """
     meters = {"writing_disk_written": written_bytes, "writing_disk_read": read_bytes}
     pids = cluster.pids()
     return {name: sum(map(meter, pids)) / len(pids) for name, meter in meters.items() if pids}
