@@ -214,14 +214,17 @@ class Environment:
             self.boot = _boot_after(boot)
             self.meta.put({b"boot": str(self.boot)})
 
-    def put_flushed(self, txn: Any, sequence: int) -> None:
+    def put_flushed(self, txn: Any, sequence: int, *, is_flushing: int = 0) -> None:
         pages = int(self.lmdb.info()["last_pgno"]) + 1
         file_bytes = (self.path / "data.mdb").stat().st_size
         self._put_progress(
-            txn, JournalProgress(sequence, max(sequence, self.journal.mark), 0, pages, file_bytes)
+            txn, JournalProgress(sequence, max(sequence, self.journal.mark), is_flushing, pages, file_bytes)
         )
 
     def put_direct_commits(self, txn: Any, count: int) -> None:
+        """It also records what a start must find, because gigabytes may bypass the journal between two flushes."""
+        progress = self._journal_progress
+        self.put_flushed(txn, progress.flushed, is_flushing=progress.is_flushing)
         self.meta.put({b"direct_commits": str(count)}, txn)
 
     @property

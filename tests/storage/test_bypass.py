@@ -271,3 +271,26 @@ def _is_a_prefix(path: Path, turns: list[list[GroupWrite]], reported: int) -> bo
                         assert_alike(store, disk)
                         return store.view(OTHER).last_index() >= reported
     return False
+
+
+def test_start_notices_that_the_file_has_lost_its_end(node: Harness) -> None:
+    """Many direct transactions may follow the last flush of the journal."""
+    open_path(node)
+    for _ in range(8):
+        assert is_bypassed(node, next_write(node))
+    node.crash()
+    file = node.path / "data.mdb"
+    os.truncate(file, file.stat().st_size - 2 * len(LARGE))
+    with pytest.raises(DamagedStore, match="bytes and had"):
+        opened(node.path).close()
+
+
+def test_replay_notices_that_the_journal_is_older_than_a_direct_write(node: Harness, tmp_path: Path) -> None:
+    open_path(node)
+    older = shutil.copytree(node.path, tmp_path / "older", ignore=shutil.ignore_patterns("data.mdb"))
+    node.write(next_write(node, b"small", OTHER, is_retained=False))
+    assert is_bypassed(node, next_write(node))
+    node.crash()
+    shutil.copytree(older, node.path, dirs_exist_ok=True)
+    with closing(opened(node.path)) as environment, pytest.raises(DamagedStore):
+        LmdbStore(environment)
