@@ -91,7 +91,8 @@ class DiskSpace:
                 self.on_full(self.is_full)
 
     def use(self, size_bytes: int) -> None:
-        """LMDB has taken so many bytes. Measuring takes long, so it is done once for the size of a segment."""
+        """A transaction has taken so many bytes. Measuring takes long, so it is done once for the size of a segment."""
+        self._sparse_file.count_transaction(size_bytes)
         self._unmeasured_bytes += size_bytes
         if self._unmeasured_bytes >= self._reserve_bytes // RESERVE_SEGMENTS:
             self.refresh()

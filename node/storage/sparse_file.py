@@ -130,6 +130,11 @@ class SparseFile:
             self._renew_forecast(fd, size_bytes)
             self._allocate_reserve(fd)
 
+    def count_transaction(self, size_bytes: int) -> None:
+        """One above `TRANSACTION_BYTES` uses up as much of the reserve as several."""
+        with self._lock:
+            self._refill_at_txn_id -= max(0, size_bytes - 1) // TRANSACTION_BYTES
+
     def _renew_forecast(self, fd: int, size_bytes: int) -> None:
         """Choose the pages of the reserve, if that is due."""
         info, page_bytes = self._lmdb.info(), self._page_bytes

@@ -83,6 +83,22 @@ def test_the_next_writes_fall_into_the_reserve(
     harness.close()
 
 
+def test_large_transactions_bring_the_refill_forward(
+    harness: Harness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Those that bypass the journal are not divided."""
+    monkeypatch.setattr(sparse_file, "TRANSACTION_BYTES", SEGMENT_BYTES // 8)
+    harness = emptied(harness)
+    shrink(harness)
+    environment, file = harness.environment, harness.path / "data.mdb"
+    for number in range(20):
+        before_bytes = allocated_bytes(file)
+        environment.meta.put({b"%d %d" % (number, at): BODY.decode() for at in range(4)})
+        assert allocated_bytes(file) - before_bytes < len(BODY) // 2, number
+        environment.space.use(4 * len(BODY))
+    harness.close()
+
+
 @pytest.mark.each_choice
 @pytest.mark.parametrize("written", [[50_000], [PIECE_BYTES_MAX], MIXED], ids=str)
 @pytest.mark.parametrize(
