@@ -33,14 +33,14 @@ def take_payloads(
 ) -> tuple[list[Piece], bytes]:
     """Read the body frame in the buffer to its end, and the large ones of its channel that follow.
 
-    It stops at a frame that is malformed or exceeds `missing_bytes`, and leaves it to `scan` and its errors.
+    It stops at a frame that is empty, malformed or exceeds `missing_bytes`, and leaves it to `scan` and its errors.
 
     Returns:
         The pieces of the payloads, and the bytes for `scan`. An incomplete body frame is in the buffer instead.
     """
     _, channel, size_bytes = _HEAD.unpack_from(buffer.pieces[0])
     end = _HEAD.size + size_bytes - buffer.size_bytes
-    if size_bytes > missing_bytes or not 0 <= end < len(data) or data[end] != FRAME_END:
+    if not 0 < size_bytes <= missing_bytes or not 0 <= end < len(data) or data[end] != FRAME_END:
         return [], buffer.take(data)
     view = memoryview(data)
     kept = [memoryview(buffer.pieces[0])[_HEAD.size :], *buffer.pieces[1:]]

@@ -11,7 +11,7 @@ from node.message.records import pack_record
 from node.protocols.amqp091.connection import connection
 from node.protocols.amqp091.wire.body_frames import SHARED_BODY_BYTES_MIN, detach_body
 from node.protocols.amqp091.wire.codec import content_frames
-from node.protocols.amqp091.wire.methods import BasicPublish, frame, method_frame
+from node.protocols.amqp091.wire.methods import BasicAck, BasicPublish, frame, method_frame
 from tests.pair import Pair
 
 BODY = random.Random(1).randbytes(1 << 20)
@@ -68,6 +68,14 @@ def test_views_give_the_messages_and_the_errors_of_the_codec(seed: int, monkeypa
     assert seed % 6 in (1, 2, 3) or len(with_views[0]) == 4
     monkeypatch.setattr(connection, "body_channel", lambda _: 0)
     assert with_views == _outcome(reads)
+
+
+def test_closing_channel_discards_an_empty_body_frame_that_is_cut() -> None:
+    refused = method_frame(1, BasicAck(delivery_tag=9))
+    data = _begin(2, 4) + refused + frame(3, 1, b"")
+    rest = frame(3, 2, b"body")
+    whole = _outcome([data + rest])
+    assert len(whole[0]) == 1 and _outcome([data[:-1], data[-1:] + rest]) == whole
 
 
 def test_body_is_not_copied_before_it_is_complete() -> None:
