@@ -21,6 +21,9 @@ from typing import Any, Final
 _GENERATORS: Final = ((dataclasses, exec), (collections, eval))
 """Each module with the builtin to which it gives its text."""
 
+_FILE_MODE: Final = 0o644
+"""Whoever may write to the file can run code in the node, so no umask allows more."""
+
 _Entries = dict[bytes, bytes]
 """Marshalled code by the hash of its text. A code object specializes for its class, so classes must not share one."""
 
@@ -63,7 +66,7 @@ def _write(path: Path, entries: _Entries) -> None:
     """Several nodes may do so at once. One that may not write there goes without."""
     own = path.with_name(f"{path.name}.{os.getpid()}")
     try:
-        with own.open("wb") as file:
+        with open(own, "wb", opener=partial(os.open, mode=_FILE_MODE)) as file:
             file.write(MAGIC_NUMBER + zlib.compress(marshal.dumps(entries), zlib.Z_NO_COMPRESSION))
         own.replace(path)
     except OSError:

@@ -2,6 +2,7 @@
 
 import collections
 import dataclasses
+import os
 import sys
 from collections.abc import Callable
 from importlib.util import cache_from_source
@@ -100,6 +101,15 @@ def test_file_that_cannot_be_written_leaves_nothing(file: Path) -> None:
     file.mkdir()
     define()
     assert list(file.parent.iterdir()) == [file]
+
+
+def test_lax_umask_lets_no_other_user_change_the_code(file: Path) -> None:
+    before = os.umask(0)
+    try:
+        define()
+    finally:
+        os.umask(before)
+    assert file.stat().st_mode & 0o777 == 0o644
 
 
 def test_nothing_is_written_where_bytecode_is_not(file: Path, monkeypatch: pytest.MonkeyPatch) -> None:
