@@ -429,7 +429,7 @@ class Host:
     def persisted(self, number: int, late_turns: Mapping[int, int] = NO_LATE_TURNS) -> None:
         """All turns up to this one are durable, but the writes of a group in `late_turns` only before its turn there.
 
-        So the writes of a group may become durable after later ones of other groups, but never before earlier ones.
+        So the writes of one group become durable in their order, but those of different groups need not.
         """
         open_turn = self.open
         if late_turns or open_turn.late_turns:

@@ -1,4 +1,6 @@
-"""A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before its write is durable.
+"""A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before the journal has its write.
+
+One that bypasses the journal may go sooner, because the view of its log holds it until LMDB has it.
 
 A message that is consumed soon after it was published is read from here, and never from the disk. Entries that
 nobody will read leave early, so that a storm of logins or acks does not fill the cache. The others leave within a
