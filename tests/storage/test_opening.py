@@ -82,7 +82,9 @@ def test_row_of_the_meta_table_whose_name_has_changed_is_missed(store: Path) -> 
 
 
 def test_changed_name_of_a_table_with_many_rows_is_corrected(campaign: Campaign, store: Path) -> None:
-    at = (store / "data.mdb").read_bytes().index(b"log.2", leaves_of(store, b"main")[0])
+    """The rows of a page are at its end. The gap before them has whatever the heap had, perhaps that name too."""
+    page = leaves_of(store, b"main")[0]
+    at = (store / "data.mdb").read_bytes().rindex(b"log.2", page, page + PAGE_BYTES)
     assert campaign.outcome(ALONE, "data.mdb", at + 1, 4) == "corrected"
 
 
