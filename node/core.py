@@ -483,7 +483,7 @@ class NodeCore:
         if host.transients.own.fresh:
             host.transients.own.evict_dead_entries()
         host.close_turn()
-        self._shared_runs.seen = set()
+        self._shared_runs.seen, self._shared_runs.has_company = set(), False
         turn.reset_groups, turn.outputs = resets, outputs
         turn.awaits_commit |= self._request_batcher.is_batching
         turn.more = turn.more or has_more or self._held_answers.is_due

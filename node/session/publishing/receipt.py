@@ -64,8 +64,10 @@ class Receipt:
             publisher, self.only, self._message_count, self.size_bytes
         )
         submit, last = session.node.submit, bundles[-1]
-        if last is bundles[0] and not is_deferred and session.context.shared_runs.try_join(last, self):
+        shared = session.context.shared_runs
+        if shared.has_company and last is bundles[0] and not is_deferred and shared.try_join(last, self):
             return
+        shared.has_company = True
         for position, group in enumerate(self.groups):
             # A group applies in order, so the reply to the last command covers all.
             request_id = session.requests.issue(self, group, has_deadline=False, id_flags=last.plan.id_flags)

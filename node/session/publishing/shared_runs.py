@@ -1,7 +1,8 @@
 """Joins the small bundles of many publishers into one command, if they go to the same queues (ADR 91).
 
-The first such bundle between two turns is submitted as it is, so a lone publisher pays almost nothing. The others are
-gathered. Each keeps its receipt and its request, which gets the reply to the shared command.
+The first bundle between two turns is not looked at, so a lone publisher pays nothing. Of the others, the first that
+goes each way is submitted as it is, and the rest is gathered. Each keeps its receipt and its request, which gets the
+reply to the shared command.
 
 Each queue gets its messages in the order in which they came, and no other command overtakes them: the gathered runs
 share no queue, and are submitted before anything else goes to one of their groups.
@@ -43,17 +44,19 @@ class SharedRuns:
     """One for each node.
 
     Attributes:
+        has_company: a bundle was submitted since the last turn.
         seen: the ways that a bundle has taken since the last turn. None: a turn is under way, and nothing is gathered.
         groups: those of the gathered runs. Call `submit` before any other use of their pipelines, and before a turn.
     """
 
-    __slots__ = ("_requests", "_runs", "_uids", "groups", "seen")
+    __slots__ = ("_requests", "_runs", "_uids", "groups", "has_company", "seen")
 
     def __init__(self, requests: PendingRequests) -> None:
         self._requests = requests
         self._runs: dict[Hashable, tuple[Bundle, list[list[int]]]] = {}  # with the request ids for each group
         self._uids: set[int] = set()  # of their queues
         self.groups: set[int] = set()
+        self.has_company = False
         self.seen: set[Hashable] | None = None
 
     def try_join(self, bundle: Bundle, receipt: Waiter) -> bool:

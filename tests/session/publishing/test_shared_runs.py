@@ -43,11 +43,11 @@ def drain(fleet: Fleet) -> list[bytes]:
     return [each.body for each in fleet.finish(consumer) if isinstance(each, Received)]
 
 
-def test_all_but_the_first_share_a_command_and_each_gets_its_confirm(counts: list[int]) -> None:
+def test_all_but_the_first_two_share_a_command_and_each_gets_its_confirm(counts: list[int]) -> None:
     fleet = Fleet()
     answers = finish_all(fleet, publishers(fleet))
     assert [[type(each) for each in events] for events in answers] == [[Confirmed]] * 5
-    assert (counts, drain(fleet)) == ([1, 4], [b"0", b"1", b"2", b"3", b"4"])
+    assert (counts, drain(fleet)) == ([1, 1, 3], [b"0", b"1", b"2", b"3", b"4"])
 
 
 @pytest.mark.parametrize("answer", [QueueDeclareOk, QueuePurgeOk])
