@@ -1,6 +1,7 @@
 """Large bodies, which are read and sent as views, arrive whole: at several consumers, and again after a failover."""
 
 import random
+import zlib
 
 import pytest
 
@@ -11,9 +12,11 @@ from tests.sim.steps import client_of, declare, started, step, wait
 
 BODIES = [random.Random(size).randbytes(size) for size in (300_000, 131_064 * 3, 40, 1 << 20)]
 READ_BYTES = 150_000
+DIGESTS = [zlib.crc32(body) for body in BODIES]
 
 
-def _deliveries() -> list[list[bytes]]:
+def _deliveries() -> list[list[int]]:
+    """The checksums of the bodies: pytest would take minutes to show how two large ones differ."""
     cluster = started()
     publisher = client_of(cluster, 1)
     declare(cluster, publisher, "q", durable=True)
@@ -31,7 +34,7 @@ def _deliveries() -> list[list[bytes]]:
         consumer = client_of(cluster, node)
         consumer.amqp.consume(1, "q")
         step(cluster, consumer, 1_000)
-        deliveries.append([each.body for each in consumer.events if type(each) is Received])
+        deliveries.append([zlib.crc32(each.body) for each in consumer.events if type(each) is Received])
         if node == 1:
             cluster.crash(node)
             wait(cluster, 15_000)
@@ -54,7 +57,7 @@ def test_large_bodies_arrive_whole(monkeypatch):
         _watch(monkeypatch, connection, "take_payloads"),
         _watch(monkeypatch, channel, "detach_body"),
     )
-    assert _deliveries() == [BODIES, BODIES]
+    assert _deliveries() == [DIGESTS, DIGESTS]
     assert sum(len(piece) for pieces, _ in taken for piece in pieces) > 0.75 * sum(map(len, BODIES))
     assert sum(bool(frames) for _, _, frames in detached) >= 4
 
@@ -74,4 +77,4 @@ def test_large_bodies_arrive_whole(monkeypatch):
 def test_planted_bug_is_found(module, name, bug, monkeypatch):
     _watch(monkeypatch, module, name, bug)
     with pytest.raises(AssertionError):
-        assert _deliveries() == [BODIES, BODIES]
+        assert _deliveries() == [DIGESTS, DIGESTS]
