@@ -73,6 +73,7 @@ WITHOUT_A_ROW = {
         "dirty",
         "outputs",
         "requests",
+        "shared_runs",
         RowKind.AUDIT_INTENT,
     },
     "the audit trail bounds its outboxes and its tallies": {

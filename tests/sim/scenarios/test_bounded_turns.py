@@ -12,6 +12,7 @@ from cluster.replication.steps import TURN_NS, Steps
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.queues.checkpoint.machine_rows import STEP_QUEUES_MAX
 from node.broker.queues.engine import Engine
+from node.session.publishing import shared_runs
 from tests.amqp_client import Confirmed, Received
 from tests.node.parts import host_of, replica_at
 from tests.sim.cluster import SimClient, SimCluster
@@ -167,6 +168,7 @@ def test_narrow_publish_overtakes_wide_ones_unless_they_share_a_queue(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(origin, "COST_IN_FLIGHT_MAX", QUEUES)
+    monkeypatch.setattr(shared_runs, "JOINED_BYTES_MAX", 0)  # or the crowd would need only two commands
     scene = Scene()
     bystander, *crowd = scene.connect(25)
     scene.publish(scene.client, "other")
