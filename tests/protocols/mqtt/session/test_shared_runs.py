@@ -56,12 +56,12 @@ def news(device: Device) -> list[tuple[str, bytes]]:
     return [each for each in device.messages() if each[1]]
 
 
-@pytest.mark.parametrize(("is_persistent", "write_count"), [(False, 1), (True, 2)])
+@pytest.mark.parametrize(("is_persistent", "write_count"), [(False, 1), (True, 3)])
 @pytest.mark.parametrize("node", [1, 2])
 def test_messages_of_many_devices_are_written_together(
     monkeypatch: pytest.MonkeyPatch, node: int, is_persistent: bool, write_count: int
 ) -> None:
-    """The first message for a queue does not wait for the others."""
+    """The first two messages for a queue do not wait for the others."""
     fleet = Fleet(node)
     subscriber = fleet.persistent("s", node) if is_persistent else fleet.connect(node=node)
     subscriber.subscribe(("d/+", 1))
