@@ -7,13 +7,14 @@ import argparse
 import os
 import sys
 from collections.abc import Sequence
+from itertools import chain
 
 import node
 from node.backup.errors import BackupError
-from node.cli.commands.registry import load_commands
+from node.cli.commands.registry import GROUPS, load_commands
 from node.cli.http_client import RequestError
 from node.cli.output import printable
-from node.cli.parser import Parser
+from node.cli.parser import Parser, group_commands
 from node.fatal_errors import ConfigError, StartupError, describe
 
 
@@ -25,7 +26,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # Imported here: only a shell that completes a line needs it.
         from argcomplete import autocomplete
 
-        autocomplete(parser)  # ends the process
+        autocomplete(
+            parser, print_suppressed=True
+        )  # ends the process; most settings have no line in the help
     options = parser.parse_args(arguments)
     try:
         code: int = options.run(options)
@@ -52,11 +55,15 @@ def _fail(text: str, code: int) -> int:
 def _parser(words: Sequence[str] = ()) -> argparse.ArgumentParser:
     """It knows the command that `words` begin with, or else all commands."""
     parser: argparse.ArgumentParser = Parser(
-        prog="warren", description="Warren, a clustered AMQP, MQTT and STOMP broker.", allow_abbrev=False
+        prog="warren",
+        description="Warren, a clustered AMQP, MQTT and STOMP broker.",
+        epilog="`warren COMMAND --help` explains a command.",
+        allow_abbrev=False,
     )
     parser.add_argument("--version", action="version", version=f"warren {node.__version__}")
-    commands = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
+    commands = parser.add_subparsers(required=True, metavar="COMMAND")
     for add in load_commands(words):
         add(commands)
+    group_commands(parser, commands, {title: [*chain(*group.values())] for title, group in GROUPS.items()})
     parser.set_defaults(url=None, vhost=None, json=False, columns=None, dry_run=False)
     return parser

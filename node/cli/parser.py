@@ -3,10 +3,11 @@
 import argparse
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any, NoReturn
 
+from node.cli.arguments import Commands
 from node.cli.output import printable, without_passwords
 from node.cli.suggestions import CommandTree, closest, suggest_commands, suggest_option
 
@@ -98,3 +99,13 @@ class Parser(argparse.ArgumentParser):
         return any(
             option in each._option_string_actions or each._subcommand_has_option(option) for each in below
         )
+
+
+def group_commands(
+    parser: argparse.ArgumentParser, commands: Commands, sections: Mapping[str, Sequence[str]]
+) -> None:
+    """Have the help list the commands under these titles. argparse has no public way to do that."""
+    lines = {line.dest: line for line in commands._choices_actions}
+    parser._positionals._group_actions.remove(commands)
+    for title, words in sections.items():
+        parser.add_argument_group(title)._group_actions += [lines[word] for word in words if word in lines]

@@ -7,13 +7,19 @@ from pathlib import Path
 
 from node.cli.arguments import Commands
 from node.cli.commands.backup import TARGET_HELP, add_restore_options
-from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, setting_names
+from node.cli.setting_flags import add_settings, given_flags
+from node.config.settings import ENV_PREFIX, Config
 from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.system.generated_code import cached_code
 from node.system.platforms import require_linux
 from node.system.tls_client import without_system_cas
+
+COMMON_SETTINGS = (
+    "name", "cluster_name", "data", "amqp", "http", "cluster", "peers", "seeds", "cluster_secret_file", "log_level",
+)  # fmt: skip
+"""`warren serve --help` explains these, and only names the others."""
 
 
 def add_serve(commands: Commands) -> None:
@@ -22,7 +28,7 @@ def add_serve(commands: Commands) -> None:
         f"Run one node. Each setting can be a flag, a variable (such as {ENV_PREFIX}DATA) or a line of the file. "
         "If there are several, the flag counts, then the variable, then the file."
     )
-    _add_settings(parser)
+    add_settings(parser, shown=COMMON_SETTINGS)
     parser.set_defaults(run=_serve)
 
 
@@ -34,36 +40,14 @@ def add_restore(commands: Commands) -> None:
     )
     parser.add_argument("target", help=TARGET_HELP)
     add_restore_options(parser)
-    _add_settings(parser)
+    add_settings(parser)
     parser.set_defaults(run=_restore)
-
-
-def _add_settings(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--config", type=Path, metavar="FILE", help="TOML file with settings")
-    for name, field in Config.model_fields.items():
-        default = f" (default: {field.default})" if field.default not in ((), "", None) else ""
-        text = f"{field.description}{default}".replace("%", "%%")
-        _add_setting(parser, name, text)
-    for name in SECRETS:
-        _add_setting(parser, f"{name}_file", f"file that holds {name}")
-    for alias, name in ALIASES.items():
-        _add_setting(parser, alias, f"old name of {name}")
-    for name, reason in RETIRED.items():
-        _add_setting(parser, name, f"has no effect any more: {reason}")
-
-
-def _add_setting(parser: argparse.ArgumentParser, name: str, text: str) -> None:
-    parser.add_argument(f"--{name.replace('_', '-')}", dest=f"setting_{name}", metavar="VALUE", help=text)
 
 
 def _load_config(options: argparse.Namespace) -> Config:
     require_linux()
-    given = vars(options)
-    flags = {
-        name: given[f"setting_{name}"] for name in setting_names() if given[f"setting_{name}"] is not None
-    }
     variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
-    return load_settings(options.config or (Path(variable) if variable else None), flags)
+    return load_settings(options.config or (Path(variable) if variable else None), given_flags(options))
 
 
 def _restore(options: argparse.Namespace) -> int:

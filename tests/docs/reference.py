@@ -8,26 +8,10 @@ from typing import Any, get_args
 from prometheus_client.parser import text_string_to_metric_families
 from pydantic.fields import FieldInfo
 
+from node.config.sections import settings_by_section
 from node.config.settings import SECRETS, Config
 from node.management.metrics.links import LINK_LABELS
 
-SETTING_SECTIONS = {
-    "name": "Node and network",
-    "tls_certificate_file": "TLS",
-    "shards": "Replication",
-    "standby_of": "Standby",
-    "default_user": "Users and definitions",
-    "oauth_resource_server_id": "OAuth 2",
-    "auth_backends": "LDAP and HTTP backends",
-    "anonymous_user": "AMQP clients",
-    "mqtt_anonymous_user": "MQTT clients",
-    "stomp_anonymous_user": "STOMP clients",
-    "stream_advertised_host": "Stream clients",
-    "raft_heartbeat_ms": "Failure detection",
-    "store_size_bytes_max": "Disk and memory",
-    "log_level": "Logs",
-}
-"""The first setting of each section, in the order of `Config`."""
 UNIVERSAL_OPTIONS = ("--help", "--url")
 COMMON_OPTIONS = ("--vhost", "--json", "--columns")
 """The introduction of the page explains these once."""
@@ -47,14 +31,13 @@ TAGS = ("management", "policymaker", "monitoring", "standby", "administrator")
 
 
 def configuration() -> Iterator[str]:
-    assert SETTING_SECTIONS.keys() <= Config.model_fields.keys()
-    for name, field in Config.model_fields.items():
-        if name in SETTING_SECTIONS:
-            yield from ("", f"## {SETTING_SECTIONS[name]}", "")
-            yield from _header("setting", "default", "range", "meaning")
-        yield _row(f"`{name}`", _value(name, field.default), _range(name, field), field.description or "")
-        if name in SECRETS:
-            yield _row(f"`{name}_file`", "", "", f"file that holds `{name}`")
+    for title, names in settings_by_section().items():
+        yield from ("", f"## {title}", "", *_header("setting", "default", "range", "meaning"))
+        for name in names:
+            field = Config.model_fields[name]
+            yield _row(f"`{name}`", _value(name, field.default), _range(name, field), field.description or "")
+            if name in SECRETS:
+                yield _row(f"`{name}_file`", "", "", f"file that holds `{name}`")
 
 
 def _value(name: str, value: object) -> str:
@@ -95,7 +78,7 @@ def _command(parser: argparse.ArgumentParser, words: str) -> Iterator[str]:
     common = [option for option in COMMON_OPTIONS if option in parser._option_string_actions]
     description = _one_line(parser.description or "") + (f" Takes {_names(common)}." if common else "")
     yield from ("", f"{'#' * len(words.split())} {words}", "", description)
-    if parser.epilog:
+    if (parser.epilog or "").startswith("example"):
         yield from ("", *(f"    {line.strip()}" for line in parser.epilog.splitlines()[1:]))
     rows = [
         _row(f"`{_usage(action)}`", _one_line((action.help or "") % vars(action)))

@@ -6,44 +6,61 @@ from typing import Final
 
 from node.cli.arguments import Commands
 
-COMMANDS: Final = {
-    "node.cli.dev.options:add_dev": ("dev",),
-    "node.cli.serve:add_serve": ("serve",),
-    "node.cli.serve:add_restore": ("restore",),
-    "node.cli.status:add_status": ("status",),
-    "node.cli.certs:add_certs": ("certs",),
-    "node.cli.commands.members:add_members": ("nodes", "drain", "undrain", "replicas"),
-    "node.cli.commands.disks:add_disks": ("disks",),
-    "node.cli.commands.queues:add_queues": ("queues", "purge"),
-    "node.cli.commands.streams:add_streams": ("streams",),
-    "node.cli.commands.exchanges:add_exchanges": ("exchanges",),
-    "node.cli.commands.exchanges:add_bindings": ("bindings",),
-    "node.cli.commands.messages:add_messages": ("publish", "get", "consume"),
-    "node.cli.commands.browse:add_browse": ("browse",),
-    "node.cli.commands.trace:add_trace": ("trace",),
-    "node.cli.commands.message_ops:add_message_ops": ("remove", "move", "redrive", "reschedule"),
-    "node.cli.commands.replay:add_replay": ("replay",),
-    "node.cli.commands.connections:add_connections": ("connections", "channels", "consumers"),
-    "node.cli.commands.mqtt:add_mqtt": ("mqtt",),
-    "node.cli.commands.top:add_top": ("top",),
-    "node.cli.commands.users:add_users": ("users",),
-    "node.cli.commands.permissions:add_permissions": ("permissions", "topic-permissions"),
-    "node.cli.commands.vhosts:add_vhosts": ("vhosts",),
-    "node.cli.commands.limits:add_limits": ("limits",),
-    "node.cli.commands.policies:add_policies": ("policies",),
-    "node.cli.commands.links:add_links": ("links",),
-    "node.cli.commands.definitions:add_definitions": ("definitions",),
-    "node.cli.migrate.command:add_migrate": ("migrate",),
-    "node.cli.commands.backup:add_backup": ("backup",),
-    "node.cli.commands.backup:add_keygen": ("keygen",),
-    "node.cli.commands.standby:add_standby": ("standby",),
-    "node.cli.commands.recover:add_recover": ("recover",),
-    "node.cli.commands.logs:add_logs": ("logs",),
-    "node.cli.commands.audit:add_audit": ("audit",),
-    "node.cli.commands.bench:add_bench": ("bench",),
-    "node.cli.commands.completion:add_completion": ("completion",),
+GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
+    "run a node": {
+        "node.cli.dev.options:add_dev": ("dev",),
+        "node.cli.serve:add_serve": ("serve",),
+        "node.cli.certs:add_certs": ("certs",),
+    },
+    "see what is going on": {
+        "node.cli.status:add_status": ("status",),
+        "node.cli.commands.top:add_top": ("top",),
+        "node.cli.commands.connections:add_connections": ("connections", "channels", "consumers"),
+        "node.cli.commands.logs:add_logs": ("logs",),
+        "node.cli.commands.audit:add_audit": ("audit",),
+        "node.cli.commands.bench:add_bench": ("bench",),
+    },
+    "manage queues and routing": {
+        "node.cli.commands.queues:add_queues": ("queues", "purge"),
+        "node.cli.commands.streams:add_streams": ("streams",),
+        "node.cli.commands.exchanges:add_exchanges": ("exchanges",),
+        "node.cli.commands.exchanges:add_bindings": ("bindings",),
+        "node.cli.commands.policies:add_policies": ("policies",),
+        "node.cli.commands.links:add_links": ("links",),
+        "node.cli.commands.mqtt:add_mqtt": ("mqtt",),
+    },
+    "work with messages": {
+        "node.cli.commands.messages:add_messages": ("publish", "get", "consume"),
+        "node.cli.commands.browse:add_browse": ("browse",),
+        "node.cli.commands.trace:add_trace": ("trace",),
+        "node.cli.commands.message_ops:add_message_ops": ("remove", "move", "redrive", "reschedule"),
+        "node.cli.commands.replay:add_replay": ("replay",),
+    },
+    "control access": {
+        "node.cli.commands.users:add_users": ("users",),
+        "node.cli.commands.permissions:add_permissions": ("permissions", "topic-permissions"),
+        "node.cli.commands.vhosts:add_vhosts": ("vhosts",),
+        "node.cli.commands.limits:add_limits": ("limits",),
+    },
+    "change the cluster": {
+        "node.cli.commands.members:add_members": ("nodes", "drain", "undrain", "replicas"),
+        "node.cli.commands.disks:add_disks": ("disks",),
+    },
+    "back up, recover and migrate": {
+        "node.cli.commands.backup:add_backup": ("backup",),
+        "node.cli.serve:add_restore": ("restore",),
+        "node.cli.commands.backup:add_keygen": ("keygen",),
+        "node.cli.commands.definitions:add_definitions": ("definitions",),
+        "node.cli.commands.standby:add_standby": ("standby",),
+        "node.cli.commands.recover:add_recover": ("recover",),
+        "node.cli.migrate.command:add_migrate": ("migrate",),
+    },
+    "set up this command": {
+        "node.cli.commands.completion:add_completion": ("completion",),
+    },
 }
-"""Each function that adds commands to the parser, with their words, in the order of `warren --help`."""
+"""The sections of `warren --help`, by task. Each has the functions that add commands, with their words."""
+COMMANDS: Final = {name: words for group in GROUPS.values() for name, words in group.items()}
 
 
 def load_commands(words: Sequence[str]) -> list[Callable[[Commands], None]]:
