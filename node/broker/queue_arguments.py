@@ -5,6 +5,7 @@ mean. A check returns the Erlang term that RabbitMQ writes into the text of its 
 of RabbitMQ 4.x (rabbit_amqqueue:declare_args). docs/internals/queue-arguments.md says how to add a row.
 """
 
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum, auto
@@ -25,6 +26,7 @@ from node.broker.priorities import FIRST_LOW_LANE
 from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import AmqpError
 from node.message.field_types import type_name
+from node.units import parse_duration_ms, parse_rate
 
 Check = Callable[[Any, Arguments], str | None]
 """Gets a value, and all arguments. Returns what is wrong with the value, or None."""
@@ -32,7 +34,9 @@ Check = Callable[[Any, Arguments], str | None]
 EXPIRY_MS_MAX = 315_360_000_000
 """The longest time that RabbitMQ takes: ten years."""
 PRIORITY_MAX = 255
-AGE_UNITS_S = {"Y": 365 * 86_400, "M": 30 * 86_400, "D": 86_400, "h": 3_600, "m": 60, "s": 1}
+_STORED_AGE = re.compile("0*([1-9][0-9]{0,19})[0-9]*+([YMDhms])")
+_STORED_RATE = re.compile("0*([1-9][0-9]{0,9})/(?:([Dhms])|0*([1-9][0-9]{0,9}[Dhms]))")
+"""What every release reads in `apply`. `node.broker.quantities` turns other spellings into these."""
 AGE_MS_MAX = 100 * EXPIRY_MS_MAX
 """A longer age counts as this one."""
 BY_ROUTING_KEY = "routing-key"
@@ -121,11 +125,9 @@ def _check_max_age(value: Any, arguments: Arguments) -> str | None:
 
 
 def age_ms(text: str) -> int:
-    """The time that an age such as `7D` stands for. 0: it is none."""
-    count, unit = text[:-1].lstrip("0"), text[-1:]
-    if not (count.isascii() and count.isdigit() and unit in AGE_UNITS_S):
-        return 0
-    return min(int(count[:20]) * AGE_UNITS_S[unit] * 1000, AGE_MS_MAX)
+    """The time that a stored age such as `7D` stands for. 0: it is none."""
+    match = _STORED_AGE.fullmatch(text)
+    return min(parse_duration_ms(match[1] + match[2], is_age=True), AGE_MS_MAX) if match else 0
 
 
 def _check_retention(value: Any, arguments: Arguments) -> str | None:
@@ -152,14 +154,13 @@ def _check_rate(value: Any, _: Arguments) -> str | None:
 
 
 def rate_interval_ns(text: str) -> int:
-    """The time between two messages at a rate such as `600/m` or `100/15m`. 0: it is none."""
-    count, _, period = text.partition("/")
-    if period.endswith("M"):  # a month in an age, but here more likely meant as a minute
+    """The time between two messages at a stored rate such as `600/m` or `100/15m`. 0: it is none."""
+    match = _STORED_RATE.fullmatch(text)
+    if match is None:
         return 0
-    period_ms = age_ms(f"1{period}" if period in ("s", "m", "h", "D") else period)
-    if not (count.isascii() and count.isdigit() and 0 < int(count.lstrip("0")[:20] or 0) <= RATE_COUNT_MAX):
-        return 0
-    return -(-period_ms * 1_000_000 // int(count.lstrip("0"))) if period_ms <= RATE_PERIOD_MS_MAX else 0
+    count, period_ms = parse_rate(f"{match[1]}/{match[2] or match[3]}")
+    is_in_range = count <= RATE_COUNT_MAX and period_ms <= RATE_PERIOD_MS_MAX
+    return -(-period_ms * 1_000_000 // count) if is_in_range else 0
 
 
 def _check_order_by(value: Any, arguments: Arguments) -> str | None:
@@ -207,7 +208,7 @@ class Values(NamedTuple):
     """What an argument takes. `kind` chooses its field in the management page, and `text` is for the reference."""
 
     check: Check
-    kind: Literal["count", "bytes", "ms", "text", "exchange", "choice", "boolean"]
+    kind: Literal["count", "bytes", "ms", "age", "rate", "text", "exchange", "choice", "boolean"]
     text: str = ""
     choices: tuple[str, ...] = ()
     rank: Callable[[Any], int | None] = _rank_number  # lower for a stricter limit, and None for no limit
@@ -238,10 +239,10 @@ _FILTER_SIZE = Values(_check_filter_size, "bytes", "16 to 255")
 _TIME = Values(_check_milliseconds, "ms", "0 to ten years")
 _EXPIRY = Values(_check_expires, "ms", "1 to ten years")
 _TIMEOUT = Values(_check_not_negative, "ms", "a time; 0 for none")
-_MAX_AGE = Values(_check_max_age, "text", "an age", rank=_rank_age)
+_MAX_AGE = Values(_check_max_age, "age", "an age", rank=_rank_age)
 _RETENTION = _MAX_AGE._replace(check=_check_retention)
 _AGE = _MAX_AGE.expecting("a time with its unit, such as 30s, 10m, 12h or 7D")
-_RATE = Values(_check_rate, "text", "a rate", rank=_rank_rate)
+_RATE = Values(_check_rate, "rate", "a rate", rank=_rank_rate)
 _TEXT = Values(_check_text, "text", "a text")
 _EXCHANGE = Values(_check_text, "exchange", 'an exchange, or `""` for the default exchange')
 _ROUTING_KEY = Values(_check_dead_letter_key, "text", "a routing key")

@@ -6,11 +6,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-TIME_HELP: Final = "an age such as 90m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
+from node.units import AmbiguousUnit, parse_duration_ms
 
-_UNITS_S: Final = {"s": 1, "min": 60, "m": 60, "h": 3_600, "d": 86_400, "D": 86_400, "w": 7 * 86_400}
-_AGE_PART: Final = re.compile(f"([0-9]{{1,12}})({'|'.join(_UNITS_S)}) ?")
-_AGE: Final = re.compile(f"({_AGE_PART.pattern})+(ago)?")
+TIME_HELP: Final = (
+    "an age such as 1h30m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
+)
+
 _TIME: Final = re.compile(
     r"(?P<day>\d{4}-\d\d-\d\d|today|yesterday)?[T ]?"
     r"(?:(?P<hour>\d\d?)(?P<rest>:[\d:.,]+))? ?(?P<zone>Z|UTC|[+-][\d:]+)?"
@@ -20,11 +21,8 @@ _TIME: Final = re.compile(
 def parse_time_ms(text: str, now: dt.datetime | None = None) -> int:
     """An argparse type: ms since 1970. A time without a zone is local, and one without a day is today's."""
     now = now or dt.datetime.now(dt.UTC)
-    if text == "now" or _AGE.fullmatch(text):
-        moment_s = now.timestamp() - sum(
-            int(count) * _UNITS_S[unit] for count, unit in _AGE_PART.findall(text)
-        )
-        return max(round(moment_s * 1000), 0)
+    if (age_ms := _parse_age_ms(text)) is not None:
+        return max(round(now.timestamp() * 1000) - age_ms, 0)
     try:
         moment = _parse_time(text, now)
         moment_s, other_s = moment.timestamp(), moment.replace(fold=1).timestamp()
@@ -33,6 +31,15 @@ def parse_time_ms(text: str, now: dt.datetime | None = None) -> int:
     if moment_s != other_s:
         raise argparse.ArgumentTypeError(f"the clocks change at {text!r}: add the zone, such as +01:00")
     return max(round(moment_s * 1000), 0)
+
+
+def _parse_age_ms(text: str) -> int | None:
+    try:
+        return 0 if text == "now" else parse_duration_ms(text.removesuffix("ago"))
+    except AmbiguousUnit as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+    except ValueError:
+        return None
 
 
 def _parse_time(text: str, now: dt.datetime) -> dt.datetime:

@@ -1,7 +1,7 @@
 """Every setting of a node: its type, default, range and help text. `settings.py` loads the values.
 
 `Config` is the only list of settings: flags, variables and the reference page are generated from it. Units come last in
-the names; sizes also take `64MiB`. Nothing on a message's path reads it: `node.app` fills each part's options from it.
+the names, and count for a bare number. Nothing on a message's path reads it: `node.app` fills each part's options.
 """
 
 import json
@@ -36,7 +36,7 @@ from node.config.auth_backends import BackendPair, check_url, parse_backend_chai
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.primary_urls import PrimaryAccount, credentials_in, parse_primary_urls
-from node.config.sizes import parse_loose_size
+from node.config.quantities import BytesPerSecondField, MillisecondsField, SecondsField, SizeField
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
 ENV_PREFIX = "WARREN_"
@@ -78,7 +78,6 @@ LinkTargetsField = Annotated[tuple[str, ...], BeforeValidator(parse_link_targets
 PrimaryUrlsField = Annotated[tuple[str, ...], BeforeValidator(parse_primary_urls)]
 AuthBackendsField = Annotated[tuple[BackendPair, ...], BeforeValidator(parse_backend_chain)]
 TableField = Annotated[dict[str, str], BeforeValidator(_parse_table)]
-SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
 
 class Config(BaseModel):
@@ -252,12 +251,12 @@ class Config(BaseModel):
         le=7,
         description="number of nodes that store each shard of a new cluster; `warren replicas` changes it later",
     )
-    dead_node_timeout_s: int = Field(
+    dead_node_timeout_s: SecondsField = Field(
         600,
         ge=0,
         description="seconds of silence after which a node is removed, if others can take its replicas; 0: never",
     )
-    copy_bytes_per_s_max: SizeField = Field(
+    copy_bytes_per_s_max: BytesPerSecondField = Field(
         64 << 20,
         ge=64 << 10,
         description="rate limit of the snapshots and queues that this node sends, and of the snapshots it receives",
@@ -288,13 +287,13 @@ class Config(BaseModel):
     standby_name: str = Field(
         "", description="name under which the primary lists this standby; empty: the user in standby_of"
     )
-    standby_interval_ms: int = Field(
+    standby_interval_ms: MillisecondsField = Field(
         2000,
         ge=100,
         le=3_600_000,
         description="shortest pause between two rounds of a standby; idle or costly rounds lengthen it",
     )
-    standby_age_s_max: int = Field(
+    standby_age_s_max: SecondsField = Field(
         60,
         ge=1,
         description="age of a standby's copy, in seconds, above which there is an alarm; "
@@ -359,7 +358,7 @@ class Config(BaseModel):
         le=1 << 30,
         description="size of the audit trail, compressed; one user's records take at most five eighths of it",
     )
-    audit_age_s_max: int = Field(
+    audit_age_s_max: SecondsField = Field(
         AUDIT_AGE_S_MAX, ge=60, le=10**9, description="how long the audit trail keeps a change"
     )
 
@@ -392,7 +391,7 @@ class Config(BaseModel):
     oauth_verify_audience: bool = Field(
         True, description="refuse tokens whose claim aud does not name oauth_resource_server_id"
     )
-    oauth_leeway_s: int = Field(
+    oauth_leeway_s: SecondsField = Field(
         60,
         ge=0,
         le=3600,
@@ -417,11 +416,11 @@ class Config(BaseModel):
         description="who decides logins, tried in this order: internal, oauth2, ldap, http, or pairs such as "
         "ldap+internal (the login, the permissions); empty: the stored users, and tokens if they are set up",
     )
-    auth_cache_ttl_ms: int = Field(
+    auth_cache_ttl_ms: MillisecondsField = Field(
         15_000, ge=0, description="milliseconds for which answers of LDAP and the HTTP service are cached"
     )
     auth_cache_refusals: bool = Field(False, description="their refusals are cached too")
-    auth_timeout_ms: int = Field(
+    auth_timeout_ms: MillisecondsField = Field(
         5000, ge=100, le=60_000, description="milliseconds in which LDAP or the HTTP service must answer"
     )
     auth_http_user_url: str = Field("", description="URL of the HTTP service that decides logins and tags")
@@ -505,7 +504,7 @@ class Config(BaseModel):
     connections_max: int = Field(
         262144, ge=1, description="largest number of client connections to this node"
     )
-    heartbeat_s: int = Field(
+    heartbeat_s: SecondsField = Field(
         60,
         ge=0,
         le=65535,
@@ -539,7 +538,7 @@ class Config(BaseModel):
         ge=1 << 10,
         description="largest MQTT packet from a client, if that is less than message_size_bytes_max",
     )
-    mqtt_session_expiry_s_max: int = Field(
+    mqtt_session_expiry_s_max: SecondsField = Field(
         7 * 86_400,
         ge=0,
         le=0xFFFF_FFFF,
@@ -597,7 +596,7 @@ class Config(BaseModel):
         False,
         description="a refused MQTT 5 publish gets the reason code 0x97 of RabbitMQ 4.3, instead of 0x83",
     )
-    mqtt_sys_interval_s: int = Field(
+    mqtt_sys_interval_s: SecondsField = Field(
         10,
         ge=0,
         le=86_400,
@@ -620,7 +619,7 @@ class Config(BaseModel):
     stomp_vhost: str = Field(
         "/", min_length=1, max_length=255, description="virtual host of STOMP clients without the header host"
     )
-    stomp_heartbeat_s_min: int = Field(
+    stomp_heartbeat_s_min: SecondsField = Field(
         1,
         ge=1,
         le=3600,
@@ -649,16 +648,16 @@ class Config(BaseModel):
         description="port that stream clients with TLS are told to connect to; 0: that of streams",
     )
 
-    raft_heartbeat_ms: int = Field(
+    raft_heartbeat_ms: MillisecondsField = Field(
         200, ge=10, le=10000, description="milliseconds between Raft heartbeats of a shard that is in use"
     )
-    election_timeout_ms: int = Field(
+    election_timeout_ms: MillisecondsField = Field(
         ELECTION_TIMEOUT_MS,
         ge=50,
         le=100000,
         description="milliseconds without a heartbeat of the leader after which the nodes elect another one",
     )
-    session_grace_ms: int = Field(
+    session_grace_ms: MillisecondsField = Field(
         SESSION_GRACE_MS,
         ge=SESSION_GRACE_MS_MIN,
         description="milliseconds of silence after which the clients of a node lose their sessions; at least 2000",
@@ -674,13 +673,13 @@ class Config(BaseModel):
         ge=0,
         description="free disk space that must remain; below it, replicas move away or publishers are blocked",
     )
-    scrub_interval_s: int = Field(
+    scrub_interval_s: SecondsField = Field(
         7 * 86_400,
         ge=0,
         le=3_650 * 86_400,
         description="seconds between the starts of two scrubs; 0: only on request",
     )
-    scrub_bytes_per_s_max: SizeField = Field(
+    scrub_bytes_per_s_max: BytesPerSecondField = Field(
         8 << 20, ge=64 << 10, description="how fast each process reads during a scrub"
     )
     cache_bytes_max: SizeField = Field(

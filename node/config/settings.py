@@ -16,7 +16,7 @@ from typing import TypeVar
 from pydantic import ValidationError
 
 from node.config.model import ENV_PREFIX, Config
-from node.config.sizes import parse_loose_size, parse_size
+from node.config.quantities import note_on_loose_size
 from node.config.textfile import TextError, decode, read_secret_file
 from node.fatal_errors import ConfigError
 
@@ -192,11 +192,8 @@ def _notes_on_values(
         origin = _setting_source(name, file, from_file, flags)
         if name in RETIRED:
             yield f"{origin} has no effect any more, and can be removed: {RETIRED[name]}"
-        elif "_bytes_" in name and value is not False:
-            try:
-                parse_size(value)
-            except ValueError:
-                yield f"{origin}: {value!r} is read as {parse_loose_size(value)} bytes; write sizes such as 64MiB"
+        elif note := note_on_loose_size(name, value):
+            yield f"{origin}: {note}"
 
 
 def _notes_on_variables() -> Iterator[str]:

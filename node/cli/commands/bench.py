@@ -12,6 +12,7 @@ from node.cli.arguments import Commands, add_command, add_json, count
 from node.cli.http_client import RequestError
 from node.cli.load_generator import SILENCE_S_MAX, TIMESTAMP_BYTES, ClientPair, LatencySamples, LoadTarget
 from node.cli.output import print_line, print_note, show_json, show_list
+from node.cli.quantities import duration_s, size_bytes
 
 SECONDS_MAX: Final = 300
 PAIRS_MAX: Final = 100
@@ -40,9 +41,15 @@ def add_bench(commands: Commands) -> None:
         commands, "bench", _bench, "test how fast a cluster is", "--seconds 20 --size 1000", has_vhost=True
     )
     add_json(parser)
-    parser.add_argument("--seconds", type=count, default=10, metavar="N", help="how long (default: 10)")
     parser.add_argument(
-        "--size", type=count, default=100, metavar="BYTES", help="of each message (default: 100)"
+        "--seconds", type=duration_s, default=10, metavar="DURATION", help="how long (default: 10s)"
+    )
+    parser.add_argument(
+        "--size",
+        type=size_bytes,
+        default=100,
+        metavar="SIZE",
+        help="of each message, such as 4KiB (default: 100)",
     )
     parser.add_argument(
         "--pairs", type=count, default=4, metavar="N",

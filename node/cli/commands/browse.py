@@ -8,6 +8,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count, parse_offset
 from node.cli.listing import show
 from node.cli.output import Item, print_note
+from node.cli.quantities import duration_s
 from node.cli.times import TIME_HELP, format_span, parse_time_ms
 
 PREVIEW_BYTES = 60
@@ -70,9 +71,14 @@ def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
     )
     parser.add_argument("--text", help="only messages with this text in them")
     parser.add_argument(
-        "--older", type=count, metavar="SECONDS", help="only messages that came so long ago, or before"
+        "--older",
+        type=duration_s,
+        metavar="DURATION",
+        help="only messages that came so long ago, such as 10min, or before",
     )
-    parser.add_argument("--newer", type=count, metavar="SECONDS", help="only messages that came since then")
+    parser.add_argument(
+        "--newer", type=duration_s, metavar="DURATION", help="only messages that came since then"
+    )
 
 
 def filters_of(options: argparse.Namespace) -> dict[str, str]:

@@ -1,7 +1,6 @@
 """`warren remove`, `move`, `redrive` and `reschedule`: change single messages of a queue."""
 
 import argparse
-import re
 from typing import Any
 
 from node.cli.api_client import ApiClient
@@ -9,9 +8,7 @@ from node.cli.arguments import CommandHandler, Commands, add_command, add_name_c
 from node.cli.commands.browse import add_filters, filters_of
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note
-
-SECONDS_PER_UNIT = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
-_DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
+from node.cli.quantities import duration_ms
 
 
 def add_message_ops(commands: Commands) -> None:
@@ -34,17 +31,9 @@ def add_message_ops(commands: Commands) -> None:
         dest="delay_ms",
         type=duration_ms,
         required=True,
-        metavar="TIME",
-        help="such as 0s, 10min, 2h or 1d",
+        metavar="DURATION",
+        help="such as 0s, 10min, 1h30m or 1d",
     )
-
-
-def duration_ms(text: str) -> int:
-    """Read a time such as 10min."""
-    match = _DURATION.fullmatch(text)
-    if match is None:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 30s, 10min, 2h or 1d")
-    return 1000 * int(match[1]) * SECONDS_PER_UNIT[match[2]]
 
 
 def _add_message_command(

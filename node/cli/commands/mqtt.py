@@ -11,6 +11,7 @@ from node.cli.arguments import Commands, add_command, add_list_command, count
 from node.cli.commands.mosquitto import add_import
 from node.cli.listing import show_fields
 from node.cli.output import print_line, print_note, show_item, show_json, show_list
+from node.cli.quantities import duration_s
 
 PAGE_SIZE = 500
 PREVIEW_BYTES = 60
@@ -54,7 +55,9 @@ def add_mqtt(commands: Commands) -> None:
     publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
     publish.add_argument("--qos", type=int, choices=(0, 1, 2), default=1, help="quality of service (1)")
     publish.add_argument("--retain", action="store_true", help="keep it for later subscribers")
-    publish.add_argument("--expiry", type=count, metavar="SECONDS", help="when the message expires (never)")
+    publish.add_argument(
+        "--expiry", type=duration_s, metavar="DURATION", help="when the message expires, such as 1h (never)"
+    )
     delete = add_command(
         group, "delete", _delete, "delete a session or a retained message", "session door-17", has_vhost=True
     )

@@ -10,13 +10,13 @@ from node.cli.arguments import (
     add_group,
     add_list_command,
     add_name_argument,
-    count,
     parse_offset,
 )
 from node.cli.changes import make_change_command
 from node.cli.commands.forgetting import add_forget_names
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, format_count, print_line
+from node.cli.quantities import print_meanings, size_bytes
 from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
 _COLUMNS = {
@@ -46,9 +46,11 @@ _DELETE_OFFSET_COMMAND = make_change_command(
 
 def add_streams(commands: Commands) -> None:
     group = add_group(commands, "streams", _list, "list streams, or change them", has_vhost=True)
-    declare = _add_stream_command(group, "declare", _declare, "declare a stream", "--max-age 7D")
-    declare.add_argument("--max-age", metavar="AGE", help="how long it keeps a message, such as 12h or 7D")
-    declare.add_argument("--max-bytes", type=count, metavar="BYTES", help="how much it keeps")
+    declare = _add_stream_command(group, "declare", _declare, "declare a stream", "--max-age 7d")
+    declare.add_argument("--max-age", metavar="AGE", help="how long it keeps a message, such as 12h or 7d")
+    declare.add_argument(
+        "--max-bytes", type=size_bytes, metavar="SIZE", help="how much it keeps, such as 10GiB"
+    )
 
     text = "list the named readers of a stream, with their lag"
     add_name_argument(
@@ -112,6 +114,7 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     }
     is_new = api.put(*_api_path(options), body={"durable": True, "arguments": without_unset(arguments)})
     print_line(f"stream {options.stream} {'declared' if is_new else 'was there already'}")
+    print_meanings(arguments)
 
 
 def _readers(api: ApiClient, options: argparse.Namespace) -> None:

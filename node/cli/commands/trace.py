@@ -4,11 +4,12 @@ import argparse
 import datetime as dt
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer
 from node.cli.changes import apply_or_preview
 from node.cli.http_client import RequestError
 from node.cli.listing import show
 from node.cli.output import Item, print_line, print_note, show_json, show_list
+from node.cli.quantities import duration_s
 from node.cli.times import format_local_time, format_span
 
 _LOCATION_COLUMNS = {
@@ -52,7 +53,9 @@ def add_trace(commands: Commands) -> None:
     exchange = trace.add_argument("--exchange", metavar="NAME", help="with --follow: only this exchange")
     add_name_completer(exchange, "exchanges")
     trace.add_argument("--key", metavar="PATTERN", help="with --follow: only these keys, such as 'orders.#'")
-    trace.add_argument("--seconds", type=count, help="with --follow: when the rule ends (600)")
+    trace.add_argument(
+        "--seconds", type=duration_s, metavar="DURATION", help="with --follow: when the rule ends (10min)"
+    )
     add_json(trace)
 
 

@@ -9,13 +9,14 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, count
+from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError, Target, Unavailable
 from node.cli.migrate.brokers import Broker, Probes
 from node.cli.migrate.decisions import SkipForcePatterns
 from node.cli.migrate.migration import Migration, Options
 from node.cli.migrate.reading import listener_port
 from node.cli.output import print_note
+from node.cli.quantities import duration_s
 from node.fatal_errors import ConfigError
 from node.links.uri import Uri, parse_uri
 
@@ -54,10 +55,10 @@ def add_migrate(commands: Commands) -> None:
         add(option, type=_pattern, action="append", default=[], metavar="PATTERN", help=effect)
     add(
         "--settle",
-        type=count,
+        type=duration_s,
         default=QUIET_PERIOD_S,
-        metavar="SECONDS",
-        help=f"end when the old broker has had no client and no message for so long ({QUIET_PERIOD_S})",
+        metavar="DURATION",
+        help=f"end when the old broker has had no client and no message for so long ({QUIET_PERIOD_S}s)",
     )
     add(
         "--fallback-url",

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from node import units
 from node.config.erlang_terms import Term, format_term, parse_term
 from node.fatal_errors import ConfigError
 
@@ -71,7 +72,6 @@ _MULTILINE_VALUE_PATTERN = re.compile(
 """A value of several lines, such as an LDAP query."""
 _ERLANG_COMMENT = re.compile(r'("(?:\\.|[^"\\])*")|%.*')
 _VARIABLE_PATTERN = re.compile(r"\$\((\w+)\)")
-_UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 _ERLANG_KEYS = {
     "rabbit.tcp_listeners": "listeners.tcp",
     "rabbit.ssl_listeners": "listeners.ssl",
@@ -184,11 +184,10 @@ def plugins_of(text: str, source: str) -> list[str]:
 
 def parse_size(entry: ConfEntry) -> int:
     """Read a number as RabbitMQ does: `1GB` is decimal, `1G` and `1GiB` are binary."""
-    match = re.fullmatch(r"(\d{1,20})\s*(?:([kmgt])(ib?|b)?)?", entry.value.lower())
-    if match is None:
-        raise ConfigError(f"{entry.origin}: {entry.value!r} is not a number, or a size such as 2GB")
-    unit = _UNITS[match[2] or ""]
-    return int(match[1]) * int(1000 ** (unit.bit_length() // 10) if match[3] == "b" else unit)
+    try:
+        return units.parse_size(entry.value, is_letter_binary=True)
+    except ValueError:
+        raise ConfigError(f"{entry.origin}: {entry.value!r} is not a number, or a size such as 2GB") from None
 
 
 def _join_multiline_value(entry: re.Match[str]) -> str:

@@ -28,6 +28,7 @@ from node.broker.metadata.audit.commands import (
 from node.broker.metadata.declare_checks import check_limits_have_key, check_same_exchange, check_same_queue
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, ExchangeRecord, Owner, QueueRecord
+from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
 from node.broker.queues import commands
 from node.broker.version import Capability
@@ -138,6 +139,9 @@ def declare_queue(
     name = name or generate_name(session, str(arguments.get("x-name-prefix", SERVER_NAME_PREFIX)))
     yield from require_access(script, "configure", "queue", name)
     yield from _check_dead_letter_access(script, name, arguments)
+    if arguments:
+        existing = node.metadata.topology.queue(session.vhost, name)
+        arguments = normalize_arguments(arguments, existing.arguments if existing else None)
     flags = {"durable": durable, "exclusive": exclusive, "auto_delete": auto_delete}
     record = _find_equivalent_queue(session, name, arguments, **flags)
     if record is not None and (state := (yield from renew_queue(script, record))) is not None:

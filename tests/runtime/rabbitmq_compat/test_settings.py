@@ -207,7 +207,7 @@ def test_each_key_and_plugin_without_effect_is_named_once_and_no_value_is(contai
     [
         ("rabbitmq.conf", "# fine\ndefault_pass private", "line 2 is not key = value"),
         ("rabbitmq.conf", "default_pass = $(NOBODY)", "line 1 needs the variable NOBODY"),
-        ("rabbitmq.conf", "heartbeat = often", "heartbeat: must be a valid integer"),
+        ("rabbitmq.conf", "heartbeat = often", "heartbeat: 'often' is not a duration"),
         ("rabbitmq.conf", "channel_max = many", "channel_max: 'many' is not a number"),
         ("rabbitmq.conf", "loopback_users.guest = no", "loopback_users.guest: must be true or false"),
         ("enabled_plugins", "[rabbitmq_management", "is not an Erlang term: it ends too early"),

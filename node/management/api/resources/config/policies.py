@@ -12,7 +12,7 @@ from functools import partial
 from operator import attrgetter
 from typing import Annotated, Any, ClassVar
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from node.broker.argument_conflicts import find_conflicts
 from node.broker.argument_tables import EMPTY, check_fits_frame, decode_table
@@ -27,6 +27,7 @@ from node.broker.metadata.policies.definition import (
 )
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT, ExchangeRecord, QueueRecord
+from node.broker.quantities import normalize_definition
 from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.links.federation.upstreams import policy_errors
@@ -45,7 +46,7 @@ from node.system.cooperative import filter_cooperatively, yield_if_due
 
 class PolicyBody(Model):
     pattern: str
-    definition: Object
+    definition: Annotated[Object, AfterValidator(normalize_definition)]
     apply_to: Annotated[str, falsy_as("all")] = Field("all", alias="apply-to")
     priority: Annotated[int, falsy_as(0)] = 0
 

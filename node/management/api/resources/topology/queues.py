@@ -7,9 +7,9 @@ from dataclasses import replace
 from functools import partial
 from itertools import chain
 from operator import attrgetter, itemgetter
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from cluster.types import transient_group_of, transient_owner_of
 from node.broker.argument_tables import check_fits_frame, encode_table
@@ -20,6 +20,7 @@ from node.broker.metadata.declare_checks import (
     merge_online_arguments,
 )
 from node.broker.metadata.records import QueueRecord
+from node.broker.quantities import normalize_arguments
 from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound
 from node.management.api import errors
@@ -89,7 +90,7 @@ class QueueBody(Model):
 
 
 class QueuePatchBody(Model):
-    arguments: Object
+    arguments: Annotated[Object, AfterValidator(normalize_arguments)]
 
 
 class ListParams(QueueFilterParams):

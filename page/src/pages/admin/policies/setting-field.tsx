@@ -36,7 +36,7 @@ export function SettingField({ setting, prefix = "", value: first, error = "" }:
       name={key}
       label={prefix + key}
       value={value}
-      inputMode={["count", "bytes", "ms"].includes(kind) ? "numeric" : "text"}
+      inputMode={kind === "count" ? "numeric" : "text"}
       onInput={(event) => setValue(event.currentTarget.value)}
       hint={<>{about} {same !== "" && <strong>= {same}</strong>}</>}
       error={error}

@@ -7,7 +7,7 @@ import settingsJson from "./settings.json";
 
 export interface PolicySetting {
   key: keyof Texts["admin"]["policies"]["settings"];
-  kind: "count" | "bytes" | "ms" | "text" | "exchange" | "choice" | "boolean";
+  kind: "count" | "bytes" | "ms" | "age" | "rate" | "text" | "exchange" | "choice" | "boolean";
   for: "queues" | "streams" | "queues and streams" | "exchanges";
   isForOperators: boolean;
   /** As an argument, it can be changed on a running queue. */
@@ -57,5 +57,5 @@ export function definitionOf(
 function valueOf({ kind }: PolicySetting, text: string): unknown {
   if (kind === "exchange") return text === DEFAULT_EXCHANGE ? "" : text;
   if (kind === "boolean") return text === "true";
-  return kind === "text" || kind === "choice" ? text : numberOrText(text);
+  return ["count", "bytes", "ms"].includes(kind) ? numberOrText(text) : text;
 }

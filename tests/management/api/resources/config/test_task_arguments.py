@@ -74,7 +74,7 @@ def test_stricter_limit_wins(api: ApiDriver) -> None:
 
 
 def test_wrong_value_says_what_to_write(api: ApiDriver) -> None:
-    rates = (600, "600", "600/min", "0.5/s", "10/d", "1/1M", "0/s", "1/0s", "1/32D", "", "٣/s")
+    rates = (600, "600", "600/fortnight", "1/1M", "0/s", "1/0s", "1/32D", "", "٣/s")
     wrong = [({"x-delivery-rate": each}, "such as 20/s") for each in rates] + [
         ({"x-max-unacked": 0}, "leave it out"),
         ({"x-key-max-unacked": "5"}, "an integer"),
