@@ -30,9 +30,6 @@ from node.management.stats.replicas import QueueStats
 from node.management.view.node import NodeView
 from node.system.cooperative import clear_cooperatively, yield_if_due
 
-DORMANT_ARGUMENT_TEXT: Final = (
-    "dormant, as it was declared before release 1.1: switch it on with `warren queues change` or a policy"
-)
 _NEW_POLICY_UID: Final = 1 << 64
 """Above that of every stored policy: among equals, a new one ranks last."""
 

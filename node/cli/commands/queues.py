@@ -15,10 +15,11 @@ from node.cli.arguments import (
 )
 from node.cli.changes import add_dry_run, apply_or_preview, make_change_command
 from node.cli.commands.forgetting import add_forget_ids
+from node.cli.effects import describe_ignored_arguments
 from node.cli.http_client import RequestError, Unavailable
 from node.cli.listing import show
 from node.cli.moves import describe_progress
-from node.cli.output import Item, print_line, print_note, show_item, show_json
+from node.cli.output import Item, print_line, print_note, print_warnings, show_item, show_json
 from node.cli.progress_line import ProgressLine
 from node.cli.times import format_local_time, format_span
 
@@ -155,6 +156,7 @@ def _oldest_age_column(key: Item) -> Item:
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
     queue = api.get("queues", options.vhost or "/", options.queue)
     (show_json if options.json else show_item)(queue)
+    print_warnings(describe_ignored_arguments(queue))
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:

@@ -112,6 +112,8 @@ def _normalize(settings: Settings) -> dict[str, Any]:
     meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
     if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
         meaning["overflow"] = DEFAULTS["overflow"]
+    if meaning["delayed-retry-type"] == DEFAULTS["delayed-retry-type"]:
+        meaning |= {key: DEFAULTS[key] for key in RETRY_KEYS}
     if meaning["dead-letter-exchange"] is None:
         meaning |= {key: DEFAULTS[key] for key in ("dead-letter-routing-key", "dead-letter-strategy")}
     return meaning

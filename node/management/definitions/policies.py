@@ -23,7 +23,8 @@ from node.management.definitions.section import (
     get_object,
     get_string,
 )
-from node.management.definitions.unsupported import ignored_policy_keys, unsupported_reason
+from node.management.definitions.unsupported import ignored_policy_keys
+from node.management.effects.names import unsupported_reason
 from node.management.interfaces import Command
 from node.management.links import LinkChanges, check_link_parameter
 

@@ -37,7 +37,6 @@ from node.broker.queue_arguments import (
 from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
-from node.management.consequences import DORMANT_ARGUMENT_TEXT
 from node.management.definitions.field_tables import exact_table, read_table, write_table
 from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.section import (
@@ -56,6 +55,7 @@ from node.management.definitions.unsupported import (
     ignored_exchange_arguments,
     ignored_queue_arguments,
 )
+from node.management.effects.settings import DORMANT_ARGUMENT_TEXT
 from node.management.interfaces import Command
 from node.session.flow_control import charges
 

@@ -8,20 +8,9 @@ from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTIN
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
+from node.management.effects.names import nearest_argument, unsupported_reason
+from node.management.effects.settings import SUGGESTIONS_MAX
 from node.protocols.stream.session import super_streams
-
-_REASON_BY_PREFIX = {
-    "ha-": "every durable queue is replicated without it",
-    "stream-max-segment-size-bytes": "a stream has no segments",
-    "stream-filter-size-bytes": "filters are exact",
-    "initial-cluster-size": "a stream has the replicas of its shard",
-}
-"""Why a feature has no effect, by the prefix of its names."""
-
-
-def unsupported_reason(name: str) -> str | None:
-    """Why a parameter, a component or a policy key does nothing, if it belongs to a known feature of RabbitMQ."""
-    return next((reason for prefix, reason in _REASON_BY_PREFIX.items() if name.startswith(prefix)), None)
 
 
 def has_effect(argument: str) -> bool:
@@ -32,9 +21,12 @@ def has_effect(argument: str) -> bool:
 
 def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
     """A warning for each argument that seems meant for the broker but has no effect. Others are user labels."""
+    unknown = [key for key in arguments if key not in QUEUE_ARGUMENTS][:SUGGESTIONS_MAX]
     for key in arguments:
         if has_effect(f"x-{key}"):
             yield f"the argument {key!r} has no effect: write 'x-{key}'"
+        elif key in unknown and (meant := nearest_argument(key)):
+            yield f"the argument {key!r} has no effect: did you mean {meant!r}?"
         elif key.startswith("x-") and not has_effect(key):
             yield _no_effect_text("argument", key)
         elif has_effect(key) and arguments.get("x-queue-type") == "stream" and key not in STREAM_SETTINGS:

@@ -171,6 +171,7 @@ export const en = {
       throttled: ["throttled", "A rate or a number of unacked messages limits its deliveries"],
       unique: ["unique", "It drops a message while its like is in the queue"],
       dormant: ["dormant argument", "An argument from before release 1.1 has no effect until you switch it on"],
+      misspelled: ["misspelled argument", "An argument has no effect, because its name is not quite right"],
       retains: ["replay", "It retains acknowledged messages"],
       single_active: ["single consumer", "One consumer is active at a time"],
     } as Record<string, readonly [string, string]>,

@@ -74,7 +74,7 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
     """Raise 406 for what a policy cannot set, in RabbitMQ's words."""
     if not definition:
         raise PreconditionFailed("Validation failed\n\nno policy provided\n")
-    unknown = [key for key in definition if not _is_known(key, is_operator=is_operator)]
+    unknown = [key for key in definition if not is_known_key(key, is_operator=is_operator)]
     if unknown:
         shown = ",".join(f"{{{erlang_term(key)},{erlang_term(definition[key])}}}" for key in unknown)
         raise PreconditionFailed(f"Validation failed\n\n[{shown}] are not recognised policy settings\n")
@@ -96,7 +96,7 @@ def version_of_definition(definition: Arguments, *, is_operator: bool = False) -
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
     """Why a setting is invalid, worded to follow its value in a sentence. Empty if it is valid."""
-    if not _is_known(key, is_operator=is_operator):
+    if not is_known_key(key, is_operator=is_operator):
         return "cannot be set: such a policy has no setting with this name"
     if _is_valid(key, value):
         return ""
@@ -106,7 +106,7 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
     return f"{error}: " + advice.strip('"') if advice else error
 
 
-def _is_known(key: str, *, is_operator: bool) -> bool:
+def is_known_key(key: str, *, is_operator: bool) -> bool:
     if is_operator:
         return key in OPERATOR_POLICY_KEYS
     return key in (ALTERNATE, *FEDERATION_KEYS) or key in IGNORED_KEYS or _policy_argument(key) is not None
@@ -148,7 +148,7 @@ def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
 def settings_with_sources(
     declared: bytes, online: bytes, operator_policy: bytes, policy: bytes
 ) -> dict[str, tuple[Any, str]]:
-    """Each setting of a queue by RabbitMQ's key: its effective value and the source of that value.
+    """Each setting of a queue by the name of its argument: its effective value and the source of that value.
 
     `online` has the arguments that were changed while the queue ran. A missing policy is EMPTY.
     """
@@ -166,7 +166,7 @@ def settings_with_sources(
         # By identity: NaN is not equal to itself.
         return next(side for side, table in sides.items() if name in table and table[name] is effective[name])
 
-    return {name.removeprefix("x-"): (value, source(name)) for name, value in effective.items()}
+    return {name: (value, source(name)) for name, value in effective.items()}
 
 
 def _as_arguments(definition: bytes) -> dict[str, Any]:

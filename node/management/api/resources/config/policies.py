@@ -14,14 +14,13 @@ from typing import Annotated, Any, ClassVar
 
 from pydantic import AfterValidator, Field
 
-from node.broker.argument_conflicts import find_conflicts
-from node.broker.argument_tables import EMPTY, check_fits_frame, decode_table
+from node.broker.argument_tables import EMPTY, check_fits_frame
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.policies.definition import (
     FEDERATION_KEYS,
     effective_definition,
-    settings_with_sources,
+    is_known_key,
     validation_error,
     version_of_definition,
 )
@@ -37,7 +36,8 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import preview, warn_of_consequences
-from node.management.consequences import DORMANT_ARGUMENT_TEXT, ProposedChanges
+from node.management.consequences import ProposedChanges
+from node.management.effects.names import nearest_policy_key
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
 from node.session.access.forwarding import ROUTE_KEYS, forwarding_error, targets_of_policy
@@ -222,7 +222,7 @@ def _deletion_proposal(request: ApiRequest, *, is_operator: bool) -> ProposedCha
 def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
     """Validation errors by field: the pattern, and each key of the definition."""
     invalid = {
-        key: f"{json.dumps(value)} {problem}"
+        key: f"{json.dumps(value)} {problem}{_suggestion(key, is_operator=is_operator)}"
         for key, value in body.definition.items()
         if (problem := validation_error(key, value, is_operator=is_operator))
     }
@@ -231,6 +231,11 @@ def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
     except PreconditionFailed as error:
         invalid["pattern"] = error.text
     return invalid
+
+
+def _suggestion(key: str, *, is_operator: bool) -> str:
+    meant = None if is_known_key(key, is_operator=False) else nearest_policy_key(key)
+    return f": did you mean {meant}?" if meant and is_known_key(meant, is_operator=is_operator) else ""
 
 
 def show_policy(policy: Policy) -> dict[str, Any]:
@@ -253,25 +258,6 @@ def queue_policy_fields(record: QueueRecord) -> dict[str, Any]:
         "operator_policy": operator.name if operator is not None else None,
         "effective_policy_definition": dict(effective_definition(*tables)),
     }
-
-
-def effective_settings(record: QueueRecord) -> dict[str, Any]:
-    """Each setting of a queue, with its source. `no_effect` says why one is dormant, or loses to another."""
-    policies = {"operator_policy": record.operator_policy, "policy": record.policy}
-    tables = [each.table if each is not None else EMPTY for each in policies.values()]
-    names = {source: each.name for source, each in policies.items() if each is not None}
-    shown = {
-        key: {"value": value, "source": source, "policy": names.get(source)}
-        for key, (value, source) in settings_with_sources(
-            record.table_without_dormant, record.online, *tables
-        ).items()
-    }
-    for conflict in find_conflicts(decode_table(record.effective_arguments)):
-        shown[conflict.loser.removeprefix("x-")]["no_effect"] = conflict.advice
-    for name, value in record.arguments.items():
-        dormant = {"value": value, "source": "argument", "policy": None, "no_effect": DORMANT_ARGUMENT_TEXT}
-        shown.setdefault(name.removeprefix("x-"), dormant)
-    return shown
 
 
 def exchange_policy_fields(record: ExchangeRecord) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Model
 from node.management.api.request import ApiRequest
 from node.management.consequences import has_length_limit
+from node.management.effects.settings import has_misspelled_argument
 from node.management.partial_results import check_shards_reachable
 from node.management.stats.queue_reader import QueueStatsReader, read_queues
 from node.system.cooperative import CHEAP_BATCH_SIZE, filter_cooperatively
@@ -43,6 +44,8 @@ def show_badges(request: ApiRequest, record: QueueRecord, reader: QueueStatsRead
     features = [name for name, has in FEATURE_PREDICATES.items() if has(settings)]
     if _has_dormant_argument(record):
         features.append("dormant")
+    if has_misspelled_argument(record):
+        features.append("misspelled")
     return {
         "features": ["mqtt", *features] if is_mqtt(request, record) else features,
         "messages_growth": reader.growth(record),

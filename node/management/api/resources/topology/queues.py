@@ -21,14 +21,14 @@ from node.broker.metadata.declare_checks import (
 )
 from node.broker.metadata.records import QueueRecord
 from node.broker.quantities import normalize_arguments
+from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.broker.version import NEWEST
-from node.errors import AmqpError, NotFound
+from node.errors import AmqpError, NotFound, PreconditionFailed
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
 from node.management.api.rate_details import SampleRange
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.config.policies import effective_settings
 from node.management.api.resources.connections import consumers_of
 from node.management.api.resources.topology.queue_books import LOSS_FIELDS
 from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues
@@ -48,6 +48,8 @@ from node.management.api.responses.pagination import (
 )
 from node.management.api.warnings import preview, warn_of_consequences
 from node.management.consequences import ProposedChanges
+from node.management.effects.names import nearest_argument
+from node.management.effects.settings import show_settings
 from node.management.partial_results import check_shards_reachable
 from node.management.queue_order import first_queues
 from node.management.stats.cluster import ClusterTraffic
@@ -140,7 +142,10 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
 
     @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
+        """Get its counts, rates and consumers. `settings` gives the source of each effective setting.
+
+        `ignored_arguments` lists its arguments that have no effect, each with the `reason` and any `suggestion`.
+        """
         record = find_queue(request)
         await request.node.changes.queue_barrier(record)
         reader = await read_queues(
@@ -153,7 +158,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [length_series_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
-        return {**shown, "consumer_details": consumers, "settings": effective_settings(record)}
+        return {**shown, "consumer_details": consumers, **show_settings(record)}
 
     @takes(QueueBody)
     async def put(self, request: ApiRequest) -> Created | None:
@@ -177,7 +182,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     async def patch(self, request: ApiRequest) -> None:
         """Change arguments of the live queue; the others keep their values. Requires the `administrator` tag."""
         request.require_tag(Tag.ADMINISTRATOR)
-        arguments = request.body(QueuePatchBody).arguments
+        arguments = _arguments_to_change(request)
         proposal = ProposedChanges()
         with suppress(AmqpError):  # the change has the last word: this node may not know the queue yet
             proposal = _build_proposal(request, arguments)
@@ -196,10 +201,20 @@ class QueueDryRun(
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
         """Preview the change."""
-        arguments = request.body(QueuePatchBody).arguments
+        arguments = _arguments_to_change(request)
         proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
         return await preview(request, proposal)
+
+
+def _arguments_to_change(request: ApiRequest) -> dict[str, Any]:
+    """Raises 400 for a misspelled one. The change itself would only say that it cannot change."""
+    arguments = request.body(QueuePatchBody).arguments
+    unknown = next((name for name in arguments if name not in QUEUE_ARGUMENTS), "")
+    if meant := nearest_argument(unknown):
+        subject = describe_queue(request["vhost"], request["queue"])
+        raise PreconditionFailed(f"invalid arg '{unknown}' for {subject}: did you mean {meant}?")
+    return arguments
 
 
 def _check_key_limits(proposal: ProposedChanges, arguments: dict[str, Any]) -> None:
@@ -353,7 +368,7 @@ class _ListDetails:
     def show(self, record: QueueRecord) -> dict[str, Any]:
         shown = self.rows.show(record)
         if self._shows_settings:
-            shown["settings"] = effective_settings(record)
+            shown |= show_settings(record)
         if self._rate_samples.is_wanted:
             self._rate_samples.add_to(shown["message_stats"], [("queue", record.uid)])
         return (

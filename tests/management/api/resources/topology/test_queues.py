@@ -19,7 +19,10 @@ def api() -> ApiDriver:
 def test_queues_are_listed_with_their_counts(api: ApiDriver) -> None:
     (jobs, logs) = api("GET", "queues").json
     assert (jobs["name"], logs["name"]) == ("jobs", "logs")
-    assert jobs | {"consumer_details": [], "settings": {}} == api("GET", "queues/%2F/jobs").json
+    assert (
+        jobs | {"consumer_details": [], "settings": {}, "ignored_arguments": []}
+        == api("GET", "queues/%2F/jobs").json
+    )
     assert (jobs["vhost"], jobs["messages"], jobs["node"], jobs["members"]) == ("/", 0, "n1", ["n1"])
 
 
