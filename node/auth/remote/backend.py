@@ -2,16 +2,12 @@
 
 import ssl
 from collections.abc import Mapping
-from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from node.config.pem import as_memory_file, read_pem
-from node.config.settings import ConfigError
-from node.config.textfile import TextError
+from node.auth.client_tls import load_client_tls
 from node.session.access.remote_grant import AccessQuestion
-from node.system.tls_client import verifying_context
 
 
 @dataclass(slots=True, frozen=True)
@@ -87,20 +83,5 @@ def question_fields(
 def client_tls_context(
     prefix: str, *, ca: Path | None, certificate: Path | None, key: Path | None
 ) -> ssl.SSLContext:
-    """It always verifies the server and its name. `prefix` is that of the settings. Raises ConfigError."""
-    setting = "ca_file"
-    try:
-        with as_memory_file(read_pem(ca)) if ca else nullcontext() as path:
-            context = verifying_context(path)
-        if certificate is not None:
-            setting = "certificate_file"
-            with as_memory_file(b"\n".join([read_pem(each) for each in (certificate, key) if each])) as path:
-                context.load_cert_chain(path, password="")  # without one, OpenSSL would prompt
-    except ssl.SSLError:
-        needs = (
-            "certificates" if setting == "ca_file" else "a certificate whose key is there without a password"
-        )
-        raise ConfigError(f"{prefix}_{setting}: must have {needs}, in PEM") from None
-    except TextError as error:
-        raise ConfigError(f"{prefix}_{setting}: {error}") from None
-    return context
+    """See `load_client_tls`. `prefix` is that of the settings."""
+    return load_client_tls(lambda name: f"{prefix}_{name}", ca=ca, certificate=certificate, key=key)

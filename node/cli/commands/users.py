@@ -1,15 +1,12 @@
 """`warren users`: who may log in."""
 
 import argparse
-import sys
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from getpass import getpass
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
-from node.config.textfile import TextError, decode
+from node.cli.passwords import read_password
 
 TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator", "standby", "protected")
 _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
@@ -40,7 +37,7 @@ def add_users(commands: Commands) -> None:
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
     if options.user in [user["name"] for user in api.get("users")]:
         raise RequestError(f"there is a user {options.user!r} already: see warren users change --help")
-    password = options.password or _read_password(options.user)
+    password = options.password or read_password(options.user)
     api.put("users", options.user, body={"password": password, "tags": ",".join(options.tag)})
     print_line(f"user {options.user} added")
     if "standby" not in options.tag:  # that tag counts only without permissions
@@ -54,7 +51,7 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
     if "administrator" not in tags:
         _refuse_own_user(api, options.user)
     if options.tag is None or options.password:
-        password = {"password": options.password or _read_password(options.user)}
+        password = {"password": options.password or read_password(options.user)}
     else:
         password = {key: user[key] for key in ("password_hash", "hashing_algorithm")}
     api.change("PUT", "users", options.user, body={**password, "tags": tags}, **_force_query(options))
@@ -69,30 +66,6 @@ def _refuse_own_user(api: ApiClient, user: str) -> None:
     """The caller stays an administrator, so there is always one who can put things right."""
     if user == api.target.user:
         raise RequestError(f"you are logged in as {user!r}: let another administrator do this")
-
-
-def _read_password(user: str) -> str:
-    """Prompt twice at a terminal; a pipe is read once."""
-    if not sys.stdin.isatty():
-        password = _read_piped_password()
-    elif (password := getpass(f"password for {user}: ")) != getpass("once more: "):
-        raise RequestError("the two passwords differ")
-    if not password:
-        raise RequestError("the password is empty")
-    if password != password.strip():
-        print_note("the password begins or ends with white space, which is part of it")
-    return password
-
-
-def _read_piped_password() -> str:
-    """The first line. Nothing behind it is waited for, because the writer may keep the pipe open."""
-    raw = sys.stdin.buffer.readline()
-    if b"\0" in raw or raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        raw += sys.stdin.buffer.read()  # in UTF-16 and UTF-32, the byte of a line feed does not end a line
-    try:
-        return decode(raw, "the password").partition("\n")[0]
-    except TextError as error:
-        raise RequestError(str(error)) from None
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
