@@ -7,12 +7,15 @@ from pathlib import Path
 import pytest
 
 from integration.harness import Cluster
+from tests.own_contexts import hide_own_contexts
 
 # It judges results, so its failures must show the values, as those of a test do.
 pytest.register_assert_rewrite("integration.upgrades.rolling")
 
 # A shell's background job ignores SIGINT, and would pass that on to the programs that tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+
+hide_own_contexts()
 
 
 @pytest.fixture(scope="module")

@@ -25,7 +25,7 @@ COMMAND = (sys.executable, "-P", "-m", "node")
 
 def _read_at_import(environment: Mapping[str, str]) -> dict[str, str]:
     """The variables that Python or a library may have read before the fork."""
-    return {k: v for k, v in environment.items() if not k.startswith(("PYTEST_", "WARREN_", "AWS_"))}
+    return {k: v for k, v in environment.items() if not k.startswith(("PYTEST_", "WARREN_", "AWS_", "XDG_"))}
 
 
 _ENVIRONMENT = _read_at_import(os.environ)

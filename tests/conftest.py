@@ -16,6 +16,7 @@ from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
 from node.system.tls_client import without_system_cas
 from tests.leftovers import freeze_heap
+from tests.own_contexts import hide_own_contexts
 from tests.sweeps import IS_WHOLE, examples, mark_repeats
 
 # These support modules judge results, so their failures must show the values, as those of a test do.
@@ -39,6 +40,8 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("warren")
+
+hide_own_contexts()
 
 # Python looks for cycles after every 700 new objects, and so keeps walking all modules and collected tests.
 gc.set_threshold(50_000)

@@ -10,6 +10,8 @@ from pathlib import Path
 from typing import Any, NoReturn
 from urllib.parse import quote, urlencode
 
+from node.cli.contexts import URL_VARIABLE as URL_VARIABLE  # noqa: PLC0414 - part of this module
+from node.cli.contexts import Context
 from node.cli.http_client import (
     Conflict,
     NotFound,
@@ -26,7 +28,6 @@ from node.cli.waiting import send_and_wait
 from node.config.textfile import SecretFile, TextError, read_secret_file
 from node.fatal_errors import ConfigError
 
-URL_VARIABLE = "WARREN_URL"
 DEFAULT_URL = "http://127.0.0.1:15672"
 TIMEOUT_S = 60.0
 POLL_S = 0.25
@@ -80,6 +81,14 @@ def _default_login() -> tuple[str, SecretFile]:
     return user, SecretFile("guest", None)
 
 
+def locate(url: str | Context | None) -> Target | None:
+    """The node that `options.url` stands for (see `choose_cluster`), or else that of WARREN_URL. None: this machine."""
+    if isinstance(url, Context):
+        return url.target()
+    given = url or os.environ.get(URL_VARIABLE)
+    return Target.parse(given, "--url" if url else URL_VARIABLE) if given else None
+
+
 def fill_path(template: str, values: Mapping[str, object]) -> list[str]:
     """The segments of a path such as `queues/{vhost}/{name}`. A value with a slash stays one segment."""
     return [each.format_map(values) for each in template.split("/")]
@@ -101,29 +110,34 @@ class ApiClient:
 
     def __init__(
         self,
-        url: str | None,
+        url: str | Context | None,
         *,
         timeout_s: float = TIMEOUT_S,
         is_patient: bool = True,
         login_options: str = f"--url or {URL_VARIABLE}",
     ) -> None:
-        """`url`: the value of --url. Without it WARREN_URL is used, then this machine.
+        """`url`: see `locate`.
 
         With `is_patient`, a request outlasts `timeout_s` while the node lives; see waiting.py.
         """
-        option = "--url" if url else URL_VARIABLE
-        given_url = url or os.environ.get(URL_VARIABLE)
-        target = Target.parse(given_url or DEFAULT_URL, option)
+        given = locate(url)
+        target = given or Target.parse(DEFAULT_URL, URL_VARIABLE)
+        self.context = url if isinstance(url, Context) else None
         self._former_password: str | None = None
         if target.user is None:
             # Another machine must not learn the password of this one.
-            user, password = ("guest", SecretFile("guest", None)) if given_url else _default_login()
+            user, password = ("guest", SecretFile("guest", None)) if given else _default_login()
             target = target._replace(user=user, password=password.text)
             self._former_password = password.former
         self.target = target
         self.timeout_s = timeout_s
         self.is_patient = is_patient
         self._login_options_hint = login_options  # for the error after a wrong password
+
+    @property
+    def has_context_login(self) -> bool:
+        """Such a password goes to the URL of its context only."""
+        return self.context is not None and bool(self.context.user)
 
     def get(self, *path: str, **query: str) -> Any:
         return self._parse(self._request("GET", path, query=query), "GET", path)
@@ -214,10 +228,10 @@ class ApiClient:
         """Raise a `RequestError` with the cause and, where it is known, the remedy."""
         target, reason = self.target, _error_reason(response.body)
         if _is_failed_login(response):
-            raise RequestError(
-                f"{target.where} refuses the password of {target.user!r}: "
-                f"give your credentials with {self._login_options_hint}, http://user:password@host:port"
-            )
+            remedy = f"give your credentials with {self._login_options_hint}, http://user:password@host:port"
+            if self.context is not None:
+                remedy = "`warren context add` with --user stores another login"
+            raise RequestError(f"{target.where} refuses the password of {target.user!r}: {remedy}")
         if response.status == 401:
             raise RequestError(f"the user {target.user!r} may not do this: {reason}")
         if response.status in (404, 405, 501) and reason is None:

@@ -5,9 +5,12 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from node.cli.api_client import URL_VARIABLE, ApiClient
+from node.cli.api_client import ApiClient
+from node.cli.contexts import CONTEXT_VARIABLE, URL_VARIABLE, choose_cluster, context_names
+from node.cli.destructive import announce_cluster
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
+from node.fatal_errors import ConfigError
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
 
@@ -51,12 +54,7 @@ def add_command(
         allow_abbrev=False,
     )
     parser.epilog = format_example(parser, example)
-    # A default here would hide what stands before the last word: `warren queues --vhost shop list`.
-    parser.add_argument(
-        "--url",
-        default=argparse.SUPPRESS,
-        help=f"any node, as http://user:password@host:port (default: {URL_VARIABLE}, then this machine)",
-    )
+    add_cluster_options(parser)
     if has_vhost or (of and f"{of}s" not in _GLOBAL_COLLECTIONS):
         vhost = parser.add_argument(
             "--vhost", default=argparse.SUPPRESS, metavar="NAME", help="virtual host (default: /)"
@@ -64,16 +62,44 @@ def add_command(
         add_name_completer(vhost, "vhosts")
     if of:
         add_name_argument(parser, of)
-    parser.set_defaults(run=lambda options: _call(run, options))
+    parser.set_defaults(run=lambda options: _call(run, parser.prog.partition(" ")[2], options))
     return parser
+
+
+def add_cluster_options(parser: argparse.ArgumentParser, *url_aliases: str) -> None:
+    """Add --url and --context. The command gets the outcome of `choose_cluster` as `options.url`."""
+    # A default here would hide what stands before the last word: `warren queues --vhost shop list`.
+    parser.add_argument(
+        "--url",
+        *url_aliases,
+        default=argparse.SUPPRESS,
+        help=f"any node, as http://user:password@host:port (default: {URL_VARIABLE}, a context, then this machine)",
+    )
+    add_context_option(parser)
+    parser.set_defaults(asks_cluster=True)
+
+
+def add_context_option(parser: argparse.ArgumentParser) -> None:
+    text = (
+        f"a cluster that `warren context add` has named (default: {CONTEXT_VARIABLE}, then the current one)"
+    )
+    add_context_completer(
+        parser.add_argument("--context", default=argparse.SUPPRESS, metavar="NAME", help=text)
+    )
+
+
+def add_context_completer(argument: argparse.Action) -> None:
+    argument.completer = lambda **_: context_names()  # type: ignore[attr-defined]  # where argcomplete looks for it
 
 
 def format_example(parser: argparse.ArgumentParser, arguments: str) -> str:
     return f"example:\n  {parser.prog} {arguments}".rstrip()
 
 
-def _call(run: CommandHandler, options: argparse.Namespace) -> int:
-    run(ApiClient(options.url), options)
+def _call(run: CommandHandler, command: str, options: argparse.Namespace) -> int:
+    api = ApiClient(options.url)
+    announce_cluster(api, command, options)
+    run(api, options)
     return 0
 
 
@@ -175,12 +201,11 @@ def add_name_completer(argument: argparse.Action, collection: str, field: str = 
         vhost = getattr(parsed_args, "vhost", None)
         path = _GLOBAL_COLLECTIONS.get(collection, (collection, vhost or "/"))
         try:
-            api = ApiClient(
-                getattr(parsed_args, "url", None), timeout_s=COMPLETION_TIMEOUT_S, is_patient=False
-            )
+            given = {option: getattr(parsed_args, option, None) for option in ("url", "context")}
+            api = ApiClient(choose_cluster(**given), timeout_s=COMPLETION_TIMEOUT_S, is_patient=False)
             items = api.get(*path)[collection] if collection == "standbys" else api.get(*path, columns=field)
             return [item[field] for item in items]
-        except RequestError:
+        except (RequestError, ConfigError):
             return []
 
     argument.completer = names  # type: ignore[attr-defined]  # where argcomplete looks for it

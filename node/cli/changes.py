@@ -1,7 +1,6 @@
 """Commands that make one change through the API and say so in one line, or with `--dry-run` say what it would do."""
 
 import argparse
-import sys
 
 from node.cli.api_client import ApiClient, fill_path
 from node.cli.arguments import CommandHandler
@@ -32,14 +31,6 @@ def apply_or_preview(
         show_list(warnings, _COLUMNS, of="warnings")
     else:
         print_line("it would drop no queued message, and switch nothing off")
-
-
-def ask_confirmation(question: str) -> bool:
-    print(f"{question} (yes/no) ", end="", flush=True)
-    answer = sys.stdin.buffer.readline() if sys.stdin is not None else b""
-    if not answer.endswith(b"\n") or not sys.stdin.isatty():
-        print()
-    return answer.strip().lower() in (b"yes", b"y")
 
 
 def add_dry_run(parser: argparse.ArgumentParser) -> None:

@@ -6,6 +6,7 @@ urllib3 would resolve the segments `.` and `..` of a path, and a queue may have 
 import contextlib
 import http.client
 import json
+import ssl
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -44,6 +45,8 @@ class Target(NamedTuple):
     """`http://host:port`, without the user."""
     user: str | None
     password: str
+    tls: ssl.SSLContext | None = None
+    """None: the system's CAs verify the node."""
 
     @classmethod
     def parse(cls, url: str, option: str) -> "Target":
@@ -111,7 +114,7 @@ def open_request(target: Target, request: Request, *, timeout_s: float) -> Itera
         prepared.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
     opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), _SafeRedirectHandler, _VerifyingHttpsHandler
+        urllib.request.ProxyHandler({}), _SafeRedirectHandler, _VerifyingHttpsHandler(target.tls)
     )
     try:
         try:
@@ -129,8 +132,12 @@ def open_request(target: Target, request: Request, *, timeout_s: float) -> Itera
 
 
 class _VerifyingHttpsHandler(urllib.request.HTTPSHandler):
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        super().__init__(context=tls)
+        self._tls = tls
+
     def https_open(self, req: urllib.request.Request) -> http.client.HTTPResponse:
-        return self.do_open(http.client.HTTPSConnection, req, context=verifying_context())
+        return self.do_open(http.client.HTTPSConnection, req, context=self._tls or verifying_context())
 
 
 class _SafeRedirectHandler(urllib.request.HTTPRedirectHandler):

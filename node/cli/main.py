@@ -11,7 +11,9 @@ from itertools import chain
 
 import node
 from node.backup.errors import BackupError
+from node.cli.arguments import add_context_option
 from node.cli.commands.registry import GROUPS, load_commands
+from node.cli.contexts import Context, choose_cluster
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.parser import Parser, group_commands
@@ -31,11 +33,17 @@ def main(arguments: Sequence[str] | None = None) -> int:
         )  # ends the process; most settings have no line in the help
     options = parser.parse_args(arguments)
     try:
+        if options.asks_cluster:
+            options.url = choose_cluster(url=options.url, context=options.context)
+        elif options.context is not None:
+            raise ConfigError("--context: this command asks no cluster, so leave it out")
         code: int = options.run(options)
     except ConfigError as error:
         return _fail(str(error), 2)
     except (StartupError, RequestError, BackupError) as error:
-        return _fail(printable(str(error)), 1)
+        # Nothing on the command line shows the current context.
+        context = f" (context {options.url.name})" if isinstance(options.url, Context) else ""
+        return _fail(printable(f"{error}{context}"), 1)
     except BrokenPipeError:
         # The reader has closed the pipe. Python would raise again when it flushes stdout at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
@@ -61,9 +69,12 @@ def _parser(words: Sequence[str] = ()) -> argparse.ArgumentParser:
         allow_abbrev=False,
     )
     parser.add_argument("--version", action="version", version=f"warren {node.__version__}")
+    add_context_option(parser)
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
     for add in load_commands(words):
         add(commands)
     group_commands(parser, commands, {title: [*chain(*group.values())] for title, group in GROUPS.items()})
-    parser.set_defaults(url=None, vhost=None, json=False, columns=None, dry_run=False)
+    parser.set_defaults(
+        url=None, context=None, asks_cluster=False, vhost=None, json=False, columns=None, dry_run=False
+    )
     return parser

@@ -1,13 +1,13 @@
 """`warren status`: fetches /status from a node, and prints it as tables or as JSON."""
 
 import json
-import os
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import cast
 
-from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
-from node.cli.arguments import Commands
+from node.cli.api_client import DEFAULT_URL, URL_VARIABLE, locate
+from node.cli.arguments import Commands, add_cluster_options
+from node.cli.contexts import Context
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.output import Item, printable, table
@@ -28,33 +28,27 @@ Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
 def add_status(commands: Commands) -> None:
     parser = commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
     parser.description = "Show the cluster as one node sees it."
-    parser.add_argument(
-        "--url", "--http", metavar="URL",
-        help="any node, as http://user:password@host:port (default: WARREN_URL, then this machine)",
-    )  # fmt: skip
+    add_cluster_options(parser, "--http")
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=lambda options: run_status(options.url, as_json=options.json))
 
 
-def run_status(url: str | None, *, as_json: bool) -> int:
-    """Print the status as the node at `url` sees it. None: the node that the variable names, or this machine."""
-    option = "--url" if url else URL_VARIABLE
-    given_url = url or os.environ.get(URL_VARIABLE)
+def run_status(url: str | Context | None, *, as_json: bool) -> int:
+    """Print the status as one node sees it. `url`: see `locate`."""
+    given = locate(url)
     try:
-        status = fetch(
-            given_url or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, option=option, is_patient=True
-        )
+        status = fetch(given or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, is_patient=True)
     except Unavailable as error:
-        if given_url:
+        if given:
             raise
         raise Unavailable(f"{error}; to ask another node, give --url or set {URL_VARIABLE}") from error
     print(json.dumps(status, indent=2) if as_json else render(status), flush=True)
     return 0
 
 
-def fetch(url: str, path: str, *, timeout_s: float, option: str = "--url", is_patient: bool = False) -> Json:
-    """Get JSON from a node. See `Target.parse` for `url` and `option`. Raises ConfigError, RequestError."""
-    target = Target.parse(url, option)
+def fetch(url: str | Target, path: str, *, timeout_s: float, is_patient: bool = False) -> Json:
+    """Get JSON from a node. Raises ConfigError, RequestError."""
+    target = Target.parse(url, "--url") if isinstance(url, str) else url
     send = send_and_wait if is_patient else send_request
     response = send(target, Request("GET", path), timeout_s=timeout_s)
     if response.status >= 300:

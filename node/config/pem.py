@@ -2,6 +2,8 @@
 
 import ctypes
 import os
+import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -30,7 +32,16 @@ def clean_pem(raw: bytes, name: str) -> bytes:
 
 @contextmanager
 def as_memory_file(content: bytes) -> Iterator[str]:
-    """A path with this content, for the functions of `ssl` that take no bytes. A private key never reaches a disk."""
+    """A path with this content, for the functions of `ssl` that take no bytes. A private key never reaches a disk.
+
+    Only Linux has such files. Elsewhere no node runs, and a command gets a temporary file that only its user can read.
+    """
+    if sys.platform != "linux":
+        with tempfile.NamedTemporaryFile() as temporary:
+            temporary.write(content)
+            temporary.flush()
+            yield temporary.name
+        return
     with open(_memfd_create(), "wb") as stream:
         stream.write(content)
         stream.flush()

@@ -32,7 +32,7 @@ _K8S_LIKE_VARIABLE_NAME = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT
 # These are read by the files in deploy/compose and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
 _OTHER_TOOLS_VARIABLES = re.compile(
-    r"WARREN_(URL|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE"
+    r"WARREN_(URL|CONTEXT|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE"
     r"|PORT_(AMQP|HTTP|STREAM|(WEB_)?(MQTT|STOMP))_\d)"
 )
 _Value = TypeVar("_Value")

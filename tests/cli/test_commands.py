@@ -11,10 +11,10 @@ import pytest
 
 from node.cli import api_client
 from node.cli.api_client import ApiClient
-from node.cli.commands import users
 from node.cli.http_client import Target
 from node.cli.main import main
 from node.cli.output import table, without_passwords
+from node.cli.passwords import read_password
 from node.cli.rabbitmq_tools.api import Api
 from tests.cli.http_peer import NOT_FOUND, Peer, peer
 
@@ -342,7 +342,7 @@ def test_a_piped_password_is_the_same_in_each_encoding(
 ) -> None:
     """PowerShell writes a byte order mark into a pipe."""
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("größe\r\n\r\n".encode(encoding))))
-    assert users._read_password("anna") == "größe"
+    assert read_password("anna") == "größe"
 
 
 def test_the_password_that_an_earlier_release_stored_is_tried_second(
@@ -365,7 +365,7 @@ def test_default_user_may_come_from_the_variables_of_rabbitmq(monkeypatch: pytes
     monkeypatch.delenv("WARREN_URL", raising=False)
     monkeypatch.setenv("RABBITMQ_DEFAULT_USER", "shop")
     monkeypatch.setenv("RABBITMQ_DEFAULT_PASS", "cups")
-    assert ApiClient(None).target[1:] == ("shop", "cups")
+    assert ApiClient(None).target[1:3] == ("shop", "cups")
 
 
 def test_password_may_come_from_the_file_that_rabbitmq_names(

@@ -12,7 +12,7 @@ from node.config.sections import settings_by_section
 from node.config.settings import SECRETS, Config
 from node.management.metrics.links import LINK_LABELS
 
-UNIVERSAL_OPTIONS = ("--help", "--url")
+UNIVERSAL_OPTIONS = ("--help", "--url", "--context")
 COMMON_OPTIONS = ("--vhost", "--json", "--columns")
 """The introduction of the page explains these once."""
 LIST_PARAMETERS = {

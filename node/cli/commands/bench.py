@@ -104,6 +104,12 @@ def _amqp_targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarg
         addresses = [(host, ports[0])]
     else:
         addresses = [_parse_address(text) for text in amqp.split(",")]
+    is_plain = target.where.startswith("http://")
+    if api.has_context_login and not (is_plain and all(each == host for each, _ in addresses)):
+        raise RequestError(
+            "the clients would send the password of the context without TLS, or to another host: "
+            "give a login for that with --url"
+        )
     return [LoadTarget(*address, target.user or "", target.password, vhost) for address in addresses]
 
 

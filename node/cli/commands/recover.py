@@ -6,7 +6,7 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
-from node.cli.changes import ask_confirmation
+from node.cli.destructive import ask_confirmation
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note, show_list
 
@@ -45,7 +45,7 @@ def _recover(api: ApiClient, options: argparse.Namespace) -> None:
     plan = api.post("cluster", "recovery", "plan", body={"lost": lost})
     if plan["groups"]:
         _show_plan(plan)
-        if not options.yes and not ask_confirmation("This cannot be undone. Go on?"):
+        if not options.yes and not ask_confirmation(api, "This cannot be undone. Go on?"):
             raise RequestError("nothing was changed: answer yes, or use --yes")
     else:
         print_line(f"the cluster has gone on without {', '.join(plan['lost'])} already")

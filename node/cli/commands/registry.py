@@ -56,6 +56,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "node.cli.migrate.command:add_migrate": ("migrate",),
     },
     "set up this command": {
+        "node.cli.commands.context:add_context": ("context",),
         "node.cli.commands.completion:add_completion": ("completion",),
     },
 }
@@ -65,5 +66,7 @@ COMMANDS: Final = {name: words for group in GROUPS.values() for name, words in g
 
 def load_commands(words: Sequence[str]) -> list[Callable[[Commands], None]]:
     """The function that adds the command of this line. Without one, help, suggestions and completion need them all."""
+    if words and words[0].partition("=")[0] == "--context":
+        words = words[1 if "=" in words[0] else 2 :]
     chosen = [name for name, own in COMMANDS.items() if words and words[0] in own]
     return [resolve_name(name) for name in chosen or COMMANDS]

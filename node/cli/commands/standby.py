@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, add_name_completer
-from node.cli.changes import ask_confirmation, make_change_command
+from node.cli.changes import make_change_command
+from node.cli.destructive import ask_confirmation
 from node.cli.http_client import Conflict, RequestError, Unavailable
 from node.cli.output import Item, print_line, print_note, show_json, show_list
 from node.cli.standby_report import format_age, format_copy_time, format_size, problems, role_line
@@ -240,7 +241,7 @@ def _unretire(api: ApiClient, options: argparse.Namespace) -> None:
     successor = retirement["successor"]
     known = f"{successor} has been promoted. If it still" if retirement["is_forced"] else f"If {successor}"
     print_line(f"{known} serves, there will be two primaries, and their messages cannot be merged.")
-    if not options.yes and not ask_confirmation("Let this cluster serve again?"):
+    if not options.yes and not ask_confirmation(api, "Let this cluster serve again?"):
         raise RequestError("nothing was changed: answer yes, or use --yes")
     api.delete("standby", "retirement")
     print_line("this cluster serves again")

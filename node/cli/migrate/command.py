@@ -83,8 +83,13 @@ def _pattern(text: str) -> re.Pattern[str]:
 def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
     remote_api, given_uri = _remote_api(options.remote), _parse_amqp_uri(options.from_amqp)
     fallbacks = [Target.parse(url, "--fallback-url") for url in options.fallback_url]
+    if api.has_context_login and not all(each.user for each in fallbacks):
+        raise ConfigError("--fallback-url: give it a login, since that of a context goes to no other URL")
     nodes = [
-        *[each if each.user else api.target._replace(where=each.where) for each in fallbacks],
+        *[
+            each._replace(tls=api.target.tls) if each.user else api.target._replace(where=each.where)
+            for each in fallbacks
+        ],
         api.target,
     ]
     warren, remote = _reach(api, nodes[:-1], options.vhost), Broker(remote_api, options.vhost)

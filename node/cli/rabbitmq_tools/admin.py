@@ -125,7 +125,7 @@ def _target(options: dict[str, str]) -> Target:
         api = Api(local)
         if local.user != USER or api.find("users", "guest") is None or not api.accepts("guest", "guest"):
             return local
-    user, password = ("guest", "guest") if target is local or not target.user else target[1:]
+    user, password = ("guest", "guest") if target is local or not target.user else target[1:3]
     return Target(target.where, options.get("username", user), options.get("password", password))
 
 

@@ -58,5 +58,5 @@ def test_command_logs_in_without_them_and_warns(
 ) -> None:
     for name, value in MISSING.items():
         monkeypatch.setenv(name, value)
-    assert ApiClient(None).target[1:] == ("guest", "guest")
+    assert ApiClient(None).target[1:3] == ("guest", "guest")
     assert "RABBITMQ_DEFAULT_PASS_FILE" in capsys.readouterr().err
