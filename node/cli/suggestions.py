@@ -1,13 +1,12 @@
-"""What somebody may have meant by a command or an option that `warren` does not have."""
+"""What somebody may have meant by a command or an option that `warren` does not have.
+
+The tables of rabbitmqctl are imported only after a mistake, because every command loads this module.
+"""
 
 import difflib
 import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import TypeAlias
-
-from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS
-from node.cli.rabbitmq_tools.ctl_commands import COMMANDS
-from node.cli.rabbitmq_tools.ctl_lists import LISTS
 
 CommandTree: TypeAlias = Mapping[str, "CommandTree"]
 """Commands, each with its subcommands."""
@@ -62,13 +61,15 @@ def suggest_commands(words: Sequence[str], tree: CommandTree, *, is_root: bool) 
     elif not (meant := _from_other_tools(name, tree) or _from_verb_and_noun([name, *words[1:2]], tree)):
         if below := [f"{group} {name}" for group in tree if name in tree[group]]:
             return below if len(below) <= SUGGESTIONS_MAX else []
-        foreign = closest(name, [*COMMANDS, *LISTS, *FOREIGN_COMMAND_MAP], FOREIGN_SIMILARITY_MIN)
+        foreign = closest(name, [*_rabbitmqctl_commands(), *FOREIGN_COMMAND_MAP], FOREIGN_SIMILARITY_MIN)
         meant = closest(name, tree) or (foreign and _from_other_tools(foreign, tree))
     return [meant] if meant else []
 
 
 def suggest_option(option: str, options: Collection[str]) -> str | None:
     """A short option is read as rabbitmqctl reads it."""
+    from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS  # noqa: PLC0415 - see the module's docstring
+
     name = SHORT_OPTIONS.get(option) or option.lstrip("-").lower().replace("_", "-")
     meant = closest(name, [each.removeprefix("--") for each in options if each.startswith("--")])
     return meant and f"--{meant}"
@@ -96,7 +97,14 @@ def _subcommand(verb: str, group: CommandTree) -> str | None:
 def _from_other_tools(name: str, tree: CommandTree) -> str | None:
     """What only Warren's rabbitmqctl can do is left to that."""
     meant = FOREIGN_COMMAND_MAP.get(name) or _from_verb_and_noun(name.split("_"), tree)
-    return meant or (f"rabbitmqctl {name}" if name in COMMANDS or name in LISTS else None)
+    return meant or (f"rabbitmqctl {name}" if name in _rabbitmqctl_commands() else None)
+
+
+def _rabbitmqctl_commands() -> list[str]:
+    from node.cli.rabbitmq_tools.ctl_commands import COMMANDS  # noqa: PLC0415 - see the module's docstring
+    from node.cli.rabbitmq_tools.ctl_lists import LISTS  # noqa: PLC0415
+
+    return [*COMMANDS, *LISTS]
 
 
 def _from_verb_and_noun(words: Sequence[str], tree: CommandTree) -> str | None:
