@@ -182,6 +182,14 @@ def test_operator_learns_what_is_in_the_way() -> None:
         assert words in model.settle().why() and not model.received
 
 
+@pytest.mark.parametrize("obstacle", [Obstacle.SHARED, Obstacle.BOUND])
+def test_fullest_disk_with_much_room_gets_no_advice_to_make_room(obstacle: Obstacle) -> None:
+    model = Model([DISK // 4 // 24] * 24).join(DISK, DISK, DISK)
+    model.backlogs = [each._replace(obstacle=obstacle) for each in model.backlogs]
+    why = model.settle().why()
+    assert "fullest disks" in why and why.endswith(explanation.ENOUGH_ROOM_TEXT) and "add nodes" not in why
+
+
 def drawn(seed: int) -> Model:
     rng = random.Random(seed)
     weights = [rng.lognormvariate(0, rng.choice((0.1, 1.5))) for _ in range(rng.choice((3, 24, 100)))]

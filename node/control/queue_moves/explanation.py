@@ -18,9 +18,7 @@ from node.control.queue_moves.disk_balance import Obstacle
 
 DISABLED_TEXT = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
 MEASURING_TEXT = "The nodes are measuring their disks and queues after a change. Moves may follow shortly."
-FULLY_REPLICATED_TEXT = (
-    "Every node stores every queue, so no move can free disk space. Add nodes for more room."
-)
+FULLY_REPLICATED_TEXT = "Every node stores every queue, so no move can free disk space."
 DISKS_EVEN_TEXT = "The disks are evenly used."
 ALL_FULL_TEXT = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
 COLOCATING_TEXT = (
@@ -35,28 +33,27 @@ _OBSTACLE_TEXTS: dict[int, str] = {
     Obstacle.DELAYED: "the backlog may soon be consumed. They will move if the difference lasts.",
     Obstacle.NO_TARGET: (
         "no other shard is on emptier nodes, and as well spread over hosts and zones. A node that was low on "
-        "disk takes none for a while. If this lasts, add a node in each zone."
+        "disk takes none for a while."
     ),
-    Obstacle.NO_ROOM: (
-        "no other shard has room for one of them on all its nodes. If this lasts, add nodes until {replicas} "
-        "have room, grow the disks, or consume or purge queues."
-    ),
-    Obstacle.TOO_LARGE: (
-        "each is so large that it would only fill other nodes instead. Consume or purge them, grow the disks, "
-        "or spread the messages over more queues."
-    ),
-    Obstacle.SHARED: (
-        "they share their messages, as after a fanout, and a move would store those once more. Consume or purge "
-        "them, or add nodes with room for the whole shard."
-    ),
-    Obstacle.BOUND: (
-        "they belong to persistent sessions. Let the clients read them, end the sessions, or add nodes "
-        "with room for the whole shard."
-    ),
+    Obstacle.NO_ROOM: "no other shard has room for one of them on all its nodes.",
+    Obstacle.TOO_LARGE: "each is so large that it would only fill other nodes instead.",
+    Obstacle.SHARED: "they share their messages, as after a fanout, and a move would store those once more.",
+    Obstacle.BOUND: "they belong to persistent sessions.",
     Obstacle.PLACED: "an operator has moved a queue there in the last hour. Wait, or use `warren queues move`.",
     Obstacle.SPLIT: "their colocation group must first come together in one shard.",
     Obstacle.BACKING_OFF: "their last move has just ended or was cancelled. They will be tried again.",
 }
+_ROOM_ADVICE: dict[int, str] = {
+    Obstacle.NO_TARGET: "If this lasts, add a node in each zone.",
+    Obstacle.NO_ROOM: (
+        "If this lasts, add nodes until {replicas} have room, grow the disks, or consume or purge queues."
+    ),
+    Obstacle.TOO_LARGE: "Consume or purge them, grow the disks, or spread the messages over more queues.",
+    Obstacle.SHARED: "Consume or purge them, or add nodes with room for the whole shard.",
+    Obstacle.BOUND: "Let the clients read them, end the sessions, or add nodes with room for the whole shard.",
+}
+"""Only for a node that leaves or is short of room. A disk can be the fullest, and still be almost empty."""
+ENOUGH_ROOM_TEXT = "There is enough room, so nothing needs to be done."
 
 
 def blocker(host: Host) -> str:
@@ -77,6 +74,19 @@ def blocker(host: Host) -> str:
         if gid and handle.configuration.voters != roster.placements[gid].voters:
             return "Queues move once the replicas of the shards are in place."
     return ""
+
+
+def explain_full_replication(host: Host) -> str:
+    """For a cluster with no more nodes than replicas. It advises only while a disk is low."""
+    detector, roster = host.health.detector, host.roster
+    shortages = {detector.node: host.health.shortage} | detector.shortages()
+    low = {node for node, shortage in shortages.items() if Health.LOW_ON_DISK in shortage}
+    if not (names := sorted(roster.node_names_of(low & roster.members.keys()))):
+        return FULLY_REPLICATED_TEXT
+    return (
+        f"{FULLY_REPLICATED_TEXT} To make room on {', '.join(names)}, consume or purge queues, grow the disks, "
+        f"or add nodes until there are more than {roster.replicas}."
+    )
 
 
 def explain_split_groups(count: int, smallest_bytes: int) -> str:
@@ -101,17 +111,21 @@ def explain_disks(roster: Roster, usage: Usage) -> list[str]:
             "left is being freed. If the disk alarm lasts, look for other files there, or grow the disks."
         )
         return [sentence]
+    short = {LEAVING_PSEUDO_NODE} | shares.holders(
+        [node for node in roster.members if node in usage.evacuating or not shares.has_room(node)]
+    )
     sentences = []
     for gid in sorted(range(1, len(roster.placements)), key=usage.size_of, reverse=True):
         names = sorted(overfull & shares.holders(roster.placements[gid].voters))
-        cause = _OBSTACLE_TEXTS.get(usage.obstacles.get(gid, Obstacle.NONE))
+        cause = _OBSTACLE_TEXTS.get(obstacle := usage.obstacles.get(gid, Obstacle.NONE))
         if cause and any(usage.size_of(gid) > NEGLIGIBLE_FRACTION * shares.excess(name) for name in names):
             trouble = (
                 "holds up a drain"
                 if LEAVING_PSEUDO_NODE in names
                 else f"is on the fullest disks ({', '.join(names)})"
             )
-            sentences.append(
-                f"Shard {gid} {trouble}. Its queues stay, because {cause.format(replicas=roster.replicas)}"
-            )
+            if advice := _ROOM_ADVICE.get(obstacle):
+                is_pressing = not short.isdisjoint(names)
+                cause += f" {advice.format(replicas=roster.replicas) if is_pressing else ENOUGH_ROOM_TEXT}"
+            sentences.append(f"Shard {gid} {trouble}. Its queues stay, because {cause}")
     return sentences[:EXPLAINED_SHARDS_MAX] or [MEASURING_TEXT]

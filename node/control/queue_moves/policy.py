@@ -142,7 +142,7 @@ class MovePolicy:
         roster = self._host.roster
         sentences = [] if self.is_enabled else [explanation.DISABLED_TEXT]
         if len(roster.node_names) <= roster.replicas:
-            return [*sentences, explanation.FULLY_REPLICATED_TEXT]
+            return [*sentences, explanation.explain_full_replication(self._host)]
         if blocker := explanation.blocker(self._host):
             return [*sentences, blocker]
         if not self._disk_policy.is_measured:

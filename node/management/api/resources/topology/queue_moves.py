@@ -2,7 +2,7 @@
 
 from collections import Counter
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from pydantic import Field
 
@@ -24,6 +24,9 @@ from node.management.queue_moves import GivenUpMove, describe_moves
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import IDLE_QUEUE_STATS, QueueStats
 from node.system.cooperative import yield_if_due
+
+ROOM_ADVICE: Final = "consume or purge queues, or grow the disks"
+"""New nodes need not help: the copy takes room on each node of the target shard, also on one that has the queue."""
 
 
 class Destination(Model):
@@ -98,8 +101,10 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
         return plans[other.uid].target if other.uid in plans else other.group
     if record.uid in plans:
         return plans[record.uid].target
+    if view.cluster.roster.shard_count == 1:
+        raise errors.bad_request(f"queue '{record.name}' stays where it is: the cluster has only one shard")
     if not (target := view.best_move_target(record.uid)):
-        raise errors.bad_request(f"no other shard has room for queue '{record.name}': add nodes")
+        raise errors.bad_request(f"no other shard has room for queue '{record.name}': {ROOM_ADVICE}")
     return target
 
 
@@ -136,7 +141,7 @@ async def _check_disk_room(request: ApiRequest, record: QueueRecord, target: int
             raise errors.bad_request(
                 f"shard {target} has no room for {_format_mib(size_bytes)}: its node {name} has "
                 f"{_format_mib(free)} left "
-                f"before its disk alarm{others}. Choose another shard, or add nodes"
+                f"before its disk alarm{others}. Choose a shard on other nodes, or {ROOM_ADVICE}"
             )
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cluster.replication.envelope import Health
 from node.broker.version import Behaviour
 from node.control.queue_moves import copy_sender, transfers
 from node.management.queue_moves import WAIT_REASONS
@@ -9,7 +10,7 @@ from node.session.interfaces import QueueMoved
 from node.session.topology.moving_queues import MovingQueues
 from tests.management.api.resources.topology.moves import COUNT, MOVE, QUEUE, Site, add_user, moves_at
 from tests.management.api.simulated import apis_of
-from tests.node.parts import membership_of
+from tests.node.parts import health_of, membership_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, record_of, until, wait
 
@@ -95,6 +96,26 @@ def test_without_a_destination_it_goes_to_another_shard(site: Site) -> None:
     assert site.api("GET", "cluster").json["why_no_moves"]
     assert site.api("POST", MOVE).status == 200
     assert site.rest() != site.source
+
+
+def test_advice_to_make_room_comes_only_while_a_disk_is_low(site: Site) -> None:
+    def advice() -> str:
+        wait(site.cluster, 1_000)
+        return str(site.api("GET", "cluster").json["why_no_moves"][-1])
+
+    assert "add nodes" not in advice().lower()
+    health_of(site.cluster.cores[2]).set_shortage(Health.LOW_ON_DISK)
+    assert "To make room on n2," in advice() and advice().endswith("until there are more than 3.")
+    health_of(site.cluster.cores[2]).shortage &= ~Health.LOW_ON_DISK
+    assert "add nodes" not in advice().lower()
+
+
+def test_cluster_with_one_shard_does_not_blame_its_disks() -> None:
+    cluster = SimCluster(1, 1, 1)
+    wait(cluster, 1_500)
+    add_user(cluster, "guest", "administrator")
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    assert apis_of(cluster)[1]("POST", MOVE).json["reason"].endswith("the cluster has only one shard")
 
 
 def test_deleted_queue_leaves_no_move_and_no_copy(site: Site) -> None:
