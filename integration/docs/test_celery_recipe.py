@@ -94,6 +94,9 @@ def test_two_workers_share_the_rate_and_build_one_report(cluster: Cluster, shop:
         assert len(calls) <= 1 + 10 * (time.monotonic() - began + BURST_MS / 1000)
         assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
         assert shop.printed("built") == ["monday"]
+        drops = node.api("GET", "trace/losses?all=true&count=100")["events"]
+        assert {each["event"] for each in drops} == {"duplicate", "unroutable"}
+        assert node.api("GET", "trace/losses")["events"] == []
 
 
 @pytest.mark.parametrize("count", [2_000, pytest.param(200_000, marks=pytest.mark.long)])

@@ -39,6 +39,11 @@ def add_trace(commands: Commands) -> None:
     what.add_argument(
         "id", nargs="?", help="a message id, correlation id or trace id; without one, list the latest losses"
     )
+    what.add_argument(
+        "--all",
+        action="store_true",
+        help="list harmless drops too: duplicates, and broadcasts that nobody heard",
+    )
     what.add_argument("--follow", metavar="RULE", help="add a rule that gives messages a whole timeline")
     what.add_argument("--rules", action="store_true", help="list the rules")
     what.add_argument("--end", metavar="RULE", help="end a rule")
@@ -82,7 +87,7 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
         rules = [each for each in api.get("trace", "rules") if options.vhost in (None, each["vhost"])]
         show(options, rules, _RULE_COLUMNS, of="rules", derived=_rule_cells)
     elif options.id is None:
-        losses = api.get("trace", "losses", **scope)
+        losses = api.get("trace", "losses", **scope, **({"all": "true"} if options.all else {}))
         show(options, losses["events"][::-1], _EVENT_COLUMNS, of="recent losses", derived=_message_cells)
         if losses["silent_nodes"]:
             print_note(f"no answer came from {', '.join(losses['silent_nodes'])}")

@@ -58,7 +58,7 @@ def _span(note: TraceNote) -> bytes:
         "warren.outcome": note.event,
     }
     _, trace_id, parent_id, _ = map(bytes.fromhex, ids.traceparent.split("-"))
-    is_error = note.is_loss or note.event in _ERROR_OUTCOMES
+    is_error = note.is_drop or note.event in _ERROR_OUTCOMES
     fields = (
         _field(1, trace_id),
         _field(2, span.id),

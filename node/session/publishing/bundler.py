@@ -15,7 +15,6 @@ from typing import Final
 
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message import codec
-from node.message.records import destination_of
 from node.session.publishing.bundle import Bundle, HeaderOptions
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import GroupReceipt, Receipt, RefusableReceipt
@@ -105,7 +104,7 @@ class Bundler:
             else:
                 traffic.drop_unroutable += count
         session = publisher.session
-        session.context.publish_tracer.dropped(session, destination_of(packed)[0], count, lambda: packed)
+        session.context.publish_tracer.unroutable(session, count, packed, is_returned=plan is RETURN_PLAN)
         if plan is RETURN_PLAN:
             self._return(count, packed, size_bytes)
         else:

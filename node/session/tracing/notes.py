@@ -9,7 +9,7 @@ from node.broker.queues.observer import ALWAYS_TRACED_EXITS
 from node.message.ids import MessageIds
 from node.session.clients.connection import ClientConnection
 
-LOSS_EVENTS: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
+DROP_EVENTS: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
 """The events by which a message leaves, or never enters, a queue without an ack."""
 
 Details = Mapping[str, str | int | bool]
@@ -47,8 +47,13 @@ class TraceNote(NamedTuple):
     span: Span | None = None
 
     @property
+    def is_drop(self) -> bool:
+        return self.event in DROP_EVENTS
+
+    @property
     def is_loss(self) -> bool:
-        return self.event in LOSS_EVENTS
+        """Whether somebody may miss the message. Nobody misses a duplicate, or one that was only for listeners."""
+        return self.is_drop and self.event != "duplicate" and "for_listeners" not in self.details
 
 
 def span_of(kind: Literal["publish", "wait", "delivery"], order: tuple[int, ...], since_ms: int) -> Span:

@@ -9,7 +9,7 @@ from node.broker.queues.observer import LossReportLimiter
 from node.broker.version import Capability
 from node.message import codec
 from node.message.ids import read_ids
-from node.message.records import destination_of
+from node.message.records import destination_of, read_truncated
 from node.session.clients.connection import ClientConnection
 from node.session.control_loop import ControlLoop
 from node.session.interfaces import NodeInterface
@@ -21,7 +21,12 @@ from node.session.tracing.tracer import Tracer
 TRACED_PER_S_MAX: Final = 100
 """Messages that a node begins to trace for a header or a rule, and as many sampled ones."""
 DROP_NOTES_PER_S_MAX: Final = 500
-"""Unroutable and refused messages whose ids a node reads, beyond a burst of two seconds."""
+"""Unroutable and refused messages whose ids a node reads, beyond a burst of two seconds.
+
+As many again may be those that were only for listeners, so that a flood of these hides no loss.
+"""
+BROADCAST_TYPES: Final = ("fanout", "topic")
+TRANSIENT_DELIVERY_MODE: Final = 1
 ERROR_SIZE_MAX: Final = 200
 
 
@@ -32,7 +37,7 @@ class PublishTracer(ControlLoop):
 
     __slots__ = (
         "_allowances",
-        "_dropped_rate_limit",
+        "_dropped_rate_limits",
         "_node",
         "_serial",
         "_trace_rate_limits",
@@ -47,7 +52,10 @@ class PublishTracer(ControlLoop):
             TokenBucket(TRACED_PER_S_MAX, 1000),
             TokenBucket(TRACED_PER_S_MAX, 1000),
         )  # by `is_sampled`
-        self._dropped_rate_limit = TokenBucket(DROP_NOTES_PER_S_MAX, 2000)
+        self._dropped_rate_limits = (
+            TokenBucket(DROP_NOTES_PER_S_MAX, 2000),
+            TokenBucket(DROP_NOTES_PER_S_MAX, 2000),
+        )  # by `is_harmless`
         self._allowances = LossReportLimiter()
         self._serial = 0
         self.rules: dict[str, list[Rule]] = {}
@@ -73,23 +81,55 @@ class PublishTracer(ControlLoop):
     def answered(self, session: ClientConnection, trace_flag: TraceFlag, *, ok: bool) -> None:
         self._note(session, trace_flag, "confirmed" if ok else "nacked", NO_DETAILS)
 
-    def dropped(
-        self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes], error: str = ""
+    def unroutable(self, session: ClientConnection, count: int, packed: bytes, *, is_returned: bool) -> None:
+        """Note messages that found no queue, and whether they were only for those who listen at the moment.
+
+        That takes two signs. The publisher has marked them as transient, and does not want them back. And the exchange
+        is one whose listeners come and go: it broadcasts, or is not durable.
+        """
+        name = destination_of(packed)[0]
+        exchange = None if is_returned else self._node.metadata.topology.exchange(session.vhost, name)
+        has_listeners = exchange is not None and (exchange.type in BROADCAST_TYPES or not exchange.durable)
+        test = _is_transient if has_listeners and _is_transient(packed, 0) else None
+        self.dropped(session, name, count, lambda: packed, is_for_listeners=test)
+
+    def unheard(
+        self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes]
     ) -> None:
-        """Note messages that are unroutable, or refused with an `error`. `read` returns their records."""
+        """Note messages without a subscriber, in a protocol in which all are only for those who subscribe."""
+        self.dropped(session, exchange, count, read, is_for_listeners=lambda _packed, _offset: True)
+
+    def dropped(
+        self,
+        session: ClientConnection,
+        exchange: str,
+        count: int,
+        read: Callable[[], bytes],
+        error: str = "",
+        *,
+        is_for_listeners: Callable[[bytes, int], bool] | None = None,
+    ) -> None:
+        """Note messages that are unroutable, or refused with an `error`. `read` returns their records.
+
+        `is_for_listeners` tests the record at an offset. None: no record counts as that.
+        """
         node, source = self._node, self._tracer.exchange_source(session.vhost, exchange)
-        at_ms, has_tokens = node.cluster_ms(), self._dropped_rate_limit.has_refilled(1, node.now_ms())
-        granted = self._allowances.take(source, count, at_ms) if has_tokens else 0
+        is_harmless = is_for_listeners is not None
+        rate_limit = self._dropped_rate_limits[is_harmless]
+        at_ms, has_tokens = node.cluster_ms(), rate_limit.has_refilled(1, node.now_ms())
+        granted = self._allowances.take((source, is_harmless), count, at_ms) if has_tokens else 0
         if granted < count:
             self._tracer.losses.skip(source, count - granted, at_ms)
         if not granted:
             return
-        self._dropped_rate_limit.take(granted, node.now_ms())
+        rate_limit.take(granted, node.now_ms())
         packed, offset = read(), 0
-        event, details = "refused" if error else "unroutable", client_details(session)
-        details |= {"error": error[:ERROR_SIZE_MAX]} if error else {}
+        event, common = "refused" if error else "unroutable", client_details(session)
+        common |= {"error": error[:ERROR_SIZE_MAX]} if error else {}
+        unheard = common | {"for_listeners": True}
         trace_flags = self._make_trace_flags(session.vhost, [packed[: codec.skip(packed, 0, granted)]])
         for at in range(granted):
+            details = unheard if is_for_listeners and is_for_listeners(packed, offset) else common
             ids, offset = read_ids(packed, offset)
             self._serial += 1
             name = (node.node_id, at_ms, self._serial)
@@ -154,3 +194,8 @@ class PublishTracer(ControlLoop):
             span,
         )
         self._tracer.note(note, is_sampled=trace_flag.is_sampled)
+
+
+def _is_transient(packed: bytes, offset: int) -> bool:
+    """A message without a delivery mode does not count, because its publisher has not said so."""
+    return read_truncated(packed, offset, 0)[0].properties.delivery_mode == TRANSIENT_DELIVERY_MODE

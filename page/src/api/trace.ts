@@ -58,6 +58,11 @@ export interface Rule {
   user: string;
 }
 
+export interface Scope {
+  vhost?: string | undefined;
+  queue?: string | undefined;
+}
+
 const LOSSES_COUNT = 100;
 
 /** It searches the queues too, so it is never polled. */
@@ -65,8 +70,14 @@ export function loadTrace(id: string, signal: AbortSignal): Promise<Trace> {
   return request(["trace"], { query: { id }, signal });
 }
 
-export function loadLosses(of: { vhost?: string | undefined; queue?: string | undefined }, signal: AbortSignal): Promise<Losses> {
+export function loadLosses(of: Scope, signal: AbortSignal): Promise<Losses> {
   return request(["trace", "losses"], { query: { ...of, count: LOSSES_COUNT }, signal });
+}
+
+/** The drops that nobody misses: duplicates, and what was only for those who listen. */
+export async function loadHarmlessDrops(of: Scope, signal: AbortSignal): Promise<TraceEvent[]> {
+  const { events } = await request<Losses>(["trace", "losses"], { query: { ...of, count: LOSSES_COUNT, all: "true" }, signal });
+  return events.filter(({ is_loss }) => !is_loss);
 }
 
 /** The one by which it can be traced; null if its publisher gave it none. */

@@ -7,7 +7,7 @@ export const attention = {
   noGrowing: "No growing queues.",
   noLosses: "No recent losses.",
   lost: (n: string) => `${n} lost recently`,
-  unroutable: (rate: string) => `${rate} a second`,
+  unroutable: (rate: string) => `Messages that reach no queue: ${rate} a second`,
   silent: (nodes: string) => `No word from ${nodes}.`,
   all: (n: string) => `Show all (${n})`,
   more: "Show more",
@@ -99,6 +99,9 @@ export const trace = {
   sample: "When many messages are lost at once, only some are remembered. The page of a queue counts them all.",
   newest: "The newest few for each place and reason. The page of a queue counts all of its losses, and lists more.",
   deadLettered: "dead-lettered",
+  dropped: "Dropped",
+  harmless: "Dropped without loss",
+  aboutHarmless: "Duplicates, and messages that were only for those who listen at the moment, such as transient broadcasts.",
   rules: {
     title: "Tracing rules",
     about: "Messages that match a rule, or have the header x-trace, get a whole timeline. A rule ends by itself.",

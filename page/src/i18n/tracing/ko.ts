@@ -9,7 +9,7 @@ export const attention: typeof en.attention = {
   noGrowing: "증가 중인 큐가 없습니다.",
   noLosses: "최근 손실이 없습니다.",
   lost: (n) => `최근 ${n}개 손실`,
-  unroutable: (rate) => `초당 ${rate}개`,
+  unroutable: (rate) => `큐에 도달하지 않는 메시지: 초당 ${rate}개`,
   silent: (nodes) => `응답하지 않은 노드: ${nodes}.`,
   all: (n) => `모두 보기 (${n})`,
   more: "더 보기",
@@ -100,6 +100,9 @@ export const trace: typeof en.trace = {
   sample: "많은 메시지가 한꺼번에 손실되면 일부만 기록됩니다. 전체 개수는 큐 페이지에서 볼 수 있습니다.",
   newest: "위치와 사유별로 최신 기록 몇 개만 표시합니다. 전체 개수와 더 많은 기록은 큐 페이지에서 볼 수 있습니다.",
   deadLettered: "데드 레터로 전달됨",
+  dropped: "폐기됨",
+  harmless: "손실이 아닌 폐기",
+  aboutHarmless: "중복 메시지와, 일시적인 브로드캐스트처럼 그 순간의 수신자만을 위한 메시지입니다.",
   rules: {
     title: "추적 규칙",
     about: "규칙과 일치하거나 x-trace 헤더가 있는 메시지는 전체 타임라인이 기록됩니다. 규칙은 자동으로 종료됩니다.",

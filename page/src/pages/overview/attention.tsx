@@ -1,12 +1,13 @@
 /** What needs attention, each as a short list. What does not takes a few words in one line. */
 import type { ClusterOverview } from "../../api/overview";
 import { loadGrowing, scanIntervalMs } from "../../api/queues";
+import { rate } from "../../api/stats";
 import { Card } from "../../components/card";
 import { clientOf, reasonOf } from "../../components/consumer-state";
 import { LoadStatus } from "../../components/load-status";
 import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
-import { count } from "../../i18n/format";
+import { count, formatRate } from "../../i18n/format";
 import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { isMonitor } from "../../state/session";
@@ -23,17 +24,20 @@ export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview
   const growing = liveGrowing.value;
   const losses = liveLosses.value;
   const silent = stuck.unanswered_nodes;
+  // It counts what was only for listeners too, so it is no warning. But it may have losses whose notes the user may not read.
+  const unroutable = rate(overview.message_stats, "drop_unroutable");
   const calm = [
     hasNoAlarms && t.value.overview.noAlarms,
     stuck.count === 0 && (isMonitor() ? texts.noStuck : texts.noOwnStuck),
     growing?.filtered_count === 0 && texts.noGrowing,
-    losses !== null && !hasLosses(losses, overview) && texts.noLosses,
+    losses !== null && !hasLosses(losses) && unroutable === 0 && texts.noLosses,
   ].filter((text) => text !== false);
   const failed = [liveGrowing, liveLosses].find(({ error }) => error !== null);
   return (
     <>
       <p class="calm">
         {calm.map((text) => <span key={text} class="good">{text}</span>)}
+        {unroutable > 0 && <span class="hint"><a href={linkTo(["trace"])}>{texts.unroutable(formatRate(unroutable))}</a></span>}
         {silent.length > 0 && <span class="hint">{texts.silent(silent.join(", "))}</span>}
       </p>
       {failed && <LoadStatus of={failed} />}
@@ -64,7 +68,7 @@ export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview
             </ul>
           </Card>
         )}
-        {losses !== null && hasLosses(losses, overview) && <Losses losses={losses} overview={overview} />}
+        {losses !== null && hasLosses(losses) && <Losses losses={losses} />}
       </div>
     </>
   );

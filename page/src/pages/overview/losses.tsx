@@ -1,12 +1,10 @@
 /** Where messages are being lost. The books of the queues say how many, and the nodes' notes which ones. */
-import type { Overview } from "../../api/overview";
 import { loadLosing, type Books, type Queue } from "../../api/queues";
-import { rate } from "../../api/stats";
 import { loadLosses, newestOfEachKind, traceableId, type TraceEvent } from "../../api/trace";
 import { Card } from "../../components/card";
 import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
-import { count, formatRate } from "../../i18n/format";
+import { count } from "../../i18n/format";
 import { linkTo } from "../../state/router";
 import { escapeUnprintable } from "../../components/payload";
 import { Loss } from "../trace/loss";
@@ -29,8 +27,8 @@ export async function loadRecentLosses(queuesMax: number, signal: AbortSignal): 
   return { queues: losing?.items ?? [], notes, unrouted: notes.filter(({ queue }) => queue === null).slice(0, 2) };
 }
 
-export function hasLosses({ queues, unrouted }: RecentLosses, overview: Overview): boolean {
-  return queues.length + unrouted.length + rate(overview.message_stats, "drop_unroutable") > 0;
+export function hasLosses({ queues, unrouted }: RecentLosses): boolean {
+  return queues.length + unrouted.length > 0;
 }
 
 /** A purge, for example, has notes too, but is no loss in the books. */
@@ -38,9 +36,8 @@ function isCounted({ event }: TraceEvent, books: Books | undefined): boolean {
   return event.startsWith("dead_letter_") || event in (books?.lost ?? {});
 }
 
-export function Losses({ losses: { queues, notes, unrouted }, overview }: { losses: RecentLosses; overview: Overview }) {
+export function Losses({ losses: { queues, notes, unrouted } }: { losses: RecentLosses }) {
   const { attention: texts, reasons } = t.value;
-  const dropped = rate(overview.message_stats, "drop_unroutable");
   return (
     <Card title={t.value.trace.losses} tone="bad" more={[texts.more, linkTo(["trace"])]}>
       <ul class="plain short">
@@ -60,9 +57,6 @@ export function Losses({ losses: { queues, notes, unrouted }, overview }: { loss
           );
         })}
         {unrouted.map((loss, index) => <Loss key={index} loss={loss} />)}
-        {unrouted.length === 0 && dropped > 0 && (
-          <li><span>{reasons["unroutable"]}</span><span class="hint">{texts.unroutable(formatRate(dropped))}</span></li>
-        )}
       </ul>
     </Card>
   );

@@ -17,12 +17,13 @@ export function Answer({ id }: { id: string }) {
   const live = useLive((signal) => loadTrace(id, signal), "", null);
   if (live.value === null) return <LoadStatus of={live} />;
   const { verdict, summary, waiting, events, caveats } = live.value;
+  const isHarmless = verdict === "left" && !events.some(({ is_loss }) => is_loss);
   // Many messages can share a correlation id or a trace id.
   const otherId = (of: Parameters<typeof traceableId>[0]) => (traceableId(of) === id ? "" : escapeUnprintable(traceableId(of) ?? ""));
   return (
     <>
       <div class="card verdict">
-        <span class={`badge ${TONES[verdict]}`}>{texts.verdicts[verdict]}</span>
+        <span class={`badge ${isHarmless ? "" : TONES[verdict]}`}>{isHarmless ? texts.dropped : texts.verdicts[verdict]}</span>
         <p role="status">{escapeUnprintable(summary)}</p>
         <button type="button" onClick={live.reload}>{t.value.messages.reload}</button>
       </div>

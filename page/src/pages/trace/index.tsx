@@ -5,6 +5,7 @@ import { linkTo, route } from "../../state/router";
 import { isPolicymaker } from "../../state/session";
 import { escapeUnprintable } from "../../components/payload";
 import { Answer } from "./answer";
+import { HarmlessDrops } from "./harmless";
 import { LossList } from "./losses";
 import { Rules } from "./rules";
 
@@ -26,6 +27,7 @@ export function TracePage() {
       <p class="hint about">{texts.about}</p>
       {isPolicymaker() && <Rules />}
       <LossList key={JSON.stringify([vhost, queue])} vhost={vhost} queue={queue} />
+      <HarmlessDrops vhost={vhost} queue={queue} />
     </>
   );
 }

@@ -457,7 +457,7 @@ class Publishing:
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             read = partial(pack_records, header, run.payloads)
-            session.context.publish_tracer.dropped(session, EXCHANGE, len(run.payloads), read)
+            session.context.publish_tracer.unheard(session, EXCHANGE, len(run.payloads), read)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
         self._plans.count(header.topic, plan, len(run.payloads))
         self._count_and_trace(header, run.payloads, plan, len(run.payloads), run.size_bytes)

@@ -131,6 +131,47 @@ def test_noisy_queue_hides_no_other_among_the_latest_losses(scene: Scene) -> Non
     assert [each["message_id"] for each in latest] == ["9", "8", "unrouted", "rare"]
 
 
+def losses_of(scene: Scene, query: str = "") -> list[str]:
+    return sorted(each["message_id"] for each in scene.api("GET", f"trace/losses?{query}").json["events"])
+
+
+def test_unroutable_message_is_a_loss_unless_it_was_only_for_listeners(scene: Scene) -> None:
+    flags = {"durable": False, "auto_delete": False, "internal": False}
+    scene.core.submit(0, changes.declare_exchange(0, "/", "replies", "direct", arguments={}, **flags))
+    scene.run()
+    for exchange in ("amq.topic", "amq.fanout", "replies", "amq.direct", ""):
+        for mode in (1, 2, None):  # in one burst
+            properties = BasicProperties(message_id=f"{exchange}:{mode}", delivery_mode=mode)
+            scene.amqp.publish(1, exchange, "key", b"", properties)
+        scene.run()
+    wanted = BasicProperties(message_id="mandatory", delivery_mode=1)
+    scene.amqp.publish(1, "amq.topic", "key", b"", wanted, mandatory=True)
+    scene.run()
+    everything = losses_of(scene, "all=true")
+    assert len(everything) == 16
+    assert set(everything) - set(losses_of(scene)) == {"amq.topic:1", "amq.fanout:1", "replies:1"}
+    answer = scene.trace("amq.topic:1")
+    assert (answer["verdict"], answer["events"][0]["is_loss"]) == ("left", False)
+    assert "only for those who listen" in answer["summary"]
+
+
+def test_duplicates_are_no_losses_and_hide_none(scene: Scene) -> None:
+    scene.declare("q")
+    scene.publish("q", "rejected")
+    scene.reject("q", requeue=False)
+    scene.publish("q", *map(str, range(30)), headers={"x-dedup-id": "same"})
+    assert losses_of(scene) == ["rejected"]
+    assert len(losses_of(scene, "all=true&count=100")) == 30
+    assert scene.trace("29")["verdict"] == "left"
+
+
+def test_flood_of_broadcasts_that_nobody_hears_hides_no_loss(scene: Scene) -> None:
+    scene.publish("beat", *map(str, range(1_200)), exchange="amq.topic", delivery_mode=1)
+    scene.publish("beat", *map(str, range(1_200)), exchange="amq.fanout", delivery_mode=1)
+    scene.publish("order", "wanted", exchange="amq.topic", delivery_mode=2)
+    assert losses_of(scene) == ["wanted"]
+
+
 def test_error_refuses_its_message_and_the_rest_of_the_burst(scene: Scene) -> None:
     scene.declare("q")
     for name, user in (("before", "guest"), ("wrong", "other"), ("behind", None)):

@@ -240,3 +240,10 @@ def test_shared_qos_2_message_that_ends_with_its_member_is_traced(fleet: Fleet, 
     fleet.wait(1_000)
     events = api("GET", "trace/losses").json["events"]
     assert [(each["queue"], each["event"]) for each in events] == [("mqtt-share-g/t", "delivery_limit")]
+
+
+def test_message_without_a_subscriber_is_no_loss(fleet: Fleet, api: ApiDriver) -> None:
+    fleet.connect().publish("t", qos=1)
+    fleet.wait(1_000)
+    assert api("GET", "trace/losses").json["events"] == []
+    assert [each["event"] for each in api("GET", "trace/losses?all=true").json["events"]] == ["unroutable"]

@@ -54,11 +54,19 @@ class FindMessage(Query, about="trace"):
 
 
 class RecentLosses(Query, about="losses"):
-    """The newest `count`, and the newest of each source, since the caller may not read all. Rows: `node`, `note`."""
+    """The newest `count`, and the newest of each source, since the caller may not read all. Rows: `node`, `note`.
+
+    Args:
+        has_harmless: also the drops that are no losses. Release 1.1 always sends them.
+    """
 
     vhosts: list[str]
     queue: str | None
     count: int
+    has_harmless: bool = False
+
+    def wants(self, note: TraceNote) -> bool:
+        return note.is_drop if self.has_harmless else note.is_loss
 
 
 async def answer_find(view: NodeView, actions: NodeActions, query: FindMessage) -> AsyncIterator[list[Row]]:
@@ -87,7 +95,7 @@ def answer_losses(view: NodeView, query: RecentLosses) -> Iterator[Row | None]:
     yield {"node": view.node_name}
     notes: list[TraceNote] = []
     for _, kept in islice(_sources(view.traces.losses, query), SOURCES_MAX):
-        losses = [note for note in islice(reversed(kept.notes), query.count) if note.is_loss]
+        losses = list(islice(filter(query.wants, reversed(kept.notes)), query.count))
         notes += losses[1:]
         yield _pack(view, losses[0]) if losses else None
     yield from (_pack(view, note) for note in heapq.nlargest(query.count, notes, attrgetter("at_ms")))

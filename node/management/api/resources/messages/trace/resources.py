@@ -12,7 +12,7 @@ from cluster.roster import node_name_of
 from cluster.types import Query
 from node.broker.metadata.records import QueueRecord
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.parsing.models import Count, Flag, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.search import checked_id
@@ -45,6 +45,9 @@ class TraceParams(ScopeParams):
 
 class LossParams(ScopeParams):
     count: Count = 20
+    all: Flag = Field(
+        default=False, description="Also duplicates, and messages that were only for listeners."
+    )
 
 
 class Trace(Resource, path="trace"):
@@ -94,8 +97,10 @@ class TraceLosses(Resource, path="trace/losses"):
         """List up to 100, the newest first. A noisy queue or exchange does not push out the last loss of another."""
         params, sight = request.params(LossParams), _Visibility(request)
         count = min(params.count, LOSSES_MAX)
-        rows, silent = await _query_nodes(request, RecentLosses(sight.vhosts(params), params.queue, count))
+        query = RecentLosses(sight.vhosts(params), params.queue, count, params.all)
+        rows, silent = await _query_nodes(request, query)
         events = await sight.events(rows["note"][::-1])  # those of one millisecond keep their order
+        events = [each for each in events if params.all or each["is_loss"]]
         return {"events": _latest_of_all_sources(events, count)[::-1], "silent_nodes": silent}
 
 

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node.session.clients.client import Row
+from node.session.tracing.notes import DROP_EVENTS
 
 _EVENTS: Final = {
     "published": "published",
@@ -58,6 +59,8 @@ UNTRACED_CAVEAT: Final = (
 
 def event_text(event: str, details: Mapping[str, Any]) -> str:
     text = f"{event}: {details['error']}" if "error" in details else _EVENTS.get(event, event)
+    if "for_listeners" in details:
+        text += ", and it was only for those who listen"
     if "attempt" in details:
         text += f" (attempt {details['attempt']})"
     if details.get("consumer"):
@@ -87,7 +90,7 @@ def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
     if events[-1]["event"] == "published":
         why = "It may be on its way, or in a transaction that was not committed."
         return "seen", f"It was published to {_describe_place(last)}, and nothing more is recorded. {why}"
-    if last["is_loss"]:
+    if last["event"] in DROP_EVENTS:
         verb = "left" if last["details"].get("dead_lettered") else "ended at"
         return "left", f"It {verb} {_describe_place(last)}: {last['text']}."
     return "seen", f"It was last seen at {_describe_place(last)}: {last['text']}."
