@@ -6,6 +6,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from node.cli.arguments import Commands
+from node.cli.command_words import WordGuard
 from node.fatal_errors import ConfigError, StartupError
 from node.storage import fsync
 
@@ -26,6 +27,12 @@ def add_certs(commands: Commands) -> None:
     parser.add_argument(
         "--directory", type=Path, default=Path("certs"), help="where the files are written (certs)"
     )
+    WordGuard(
+        "name",
+        "for a certificate with that name, end the line with `-- {}`",
+        proofs=("hosts",),
+        path_of=lambda options, name: options.directory / f"{name}.pem",
+    ).add_to(parser)
     parser.set_defaults(run=_certs)
 
 

@@ -37,16 +37,18 @@ class Parser(argparse.ArgumentParser):
             namespace, surplus = super().parse_known_args(self._command_line, namespace)
         except _UsageError:
             # A mistyped subcommand was taken for the first argument of the implied one.
-            if (
-                self._command_line != args
-                and args
-                and args[0].isalpha()
-                and closest(args[0], self._command_tree())
-            ):
-                self._refuse_command(args)
+            if self._command_line != args and args and args[0].isalpha():
+                if closest(args[0], self._command_tree()):
+                    self._refuse_command(args)
+                if advice := self.get_default("word_guard").advice.get(args[0]):
+                    self._refuse(f"there is no command {args[0]!r}: {advice}")
             raise
         if surplus:
             self.error(f"unrecognized arguments: {' '.join(map(without_passwords, surplus))}")
+        guard = self.get_default("word_guard")
+        is_named = imply_command and self._command_line == args  # then its argument cannot be meant as one
+        if guard and not is_named and (objection := guard.objection(args, namespace)):
+            self._refuse(objection)
         return namespace, surplus
 
     def error(self, message: str) -> NoReturn:

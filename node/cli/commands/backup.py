@@ -2,10 +2,25 @@
 
 import argparse
 from collections.abc import Sequence
+from typing import Final
 
 from node.cli.arguments import Commands, add_command, add_json, count, format_example
+from node.cli.command_words import WordGuard
 
 TARGET_HELP = "a folder, or s3://bucket/prefix"
+_ADVICE: Final = {
+    **dict.fromkeys(
+        ("status", "state", "stats", "info", "show", "history", "progress", "list", "ls"),
+        "`warren nodes` shows the age of the last backup, and `warren backup list TARGET` all of them",
+    ),
+    **dict.fromkeys(("restore", "recover", "load", "import"), "`warren restore TARGET` restores a backup"),
+    **dict.fromkeys(("verify", "check", "validate"), "`warren backup verify TARGET` checks the backups"),
+    **dict.fromkeys(
+        ("delete", "del", "rm", "remove", "prune", "purge", "clean", "cleanup", "expire", "forget"),
+        "`warren backup delete TARGET --backup ID` deletes one, and --keep the old ones",
+    ),
+    **dict.fromkeys(("create", "now", "run", "start", "take"), "`warren backup TARGET` takes a backup"),
+}
 
 
 def add_backup(commands: Commands) -> None:
@@ -19,6 +34,8 @@ def add_backup(commands: Commands) -> None:
     )
     group = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
     parser.set_defaults(imply_command=lambda words: _default_to_create(words, list(group.choices)))
+    proofs = ("keep", "full", "recipient", "recipients_file", "no_encryption")
+    WordGuard("target", "for a folder of that name, write ./{}", proofs, advice=_ADVICE).add_to(parser)
 
     text = "take a backup; after the first one in a target, copy only what is new"
     create = add_command(group, "create", lambda *_: None, text)
@@ -44,6 +61,7 @@ def add_keygen(commands: Commands) -> None:
     description = f"{text.capitalize()}: write the private key to a new file, and print the public key."
     keygen = commands.add_parser("keygen", help=text, description=description, allow_abbrev=False)
     keygen.add_argument("file", help="where the private key is written; - prints it")
+    WordGuard("file").add_to(keygen)
     keygen.set_defaults(run=_run, action="keygen")
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
+from node.cli.command_words import WordGuard
 from node.cli.http_client import RequestError
 from node.cli.output import format_cell, print_line, print_note, show_json, table
 from node.cli.split_definitions import SECTION_ORDER, split_definitions
@@ -42,6 +43,8 @@ def add_definitions(commands: Commands) -> None:
                 "--dry-run", action="store_true", help="show what would change, and change nothing"
             )
             add_json(command)
+        else:
+            WordGuard("file").add_to(command)
 
 
 def _api_path(options: argparse.Namespace) -> tuple[str, ...]:
