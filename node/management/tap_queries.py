@@ -10,7 +10,7 @@ from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.topics.names import matches, topic_of
 from node.errors import ResourceError
 from node.management.actions import NodeActions
-from node.session.monitoring.taps import Target
+from node.session.monitoring.taps import BODY_BYTES_DEFAULT, COPIES_DEFAULT, TapRoom, Target
 
 CACHED_KEYS_MAX: Final = 256
 """Routing keys for which a tap remembers whether they match."""
@@ -18,6 +18,8 @@ CACHED_KEYS_MAX: Final = 256
 
 class ReadTap(Query, about="tap"):
     """`pattern` is a topic filter if `is_topic`, and otherwise the key of a binding to a topic exchange.
+
+    `copies` and `body_bytes` are the `TapRoom` until the next read. With `is_last` the tap ends.
 
     The first row has the name of the node, and either `refused` with a reason, or `skipped` and `is_new`. Each further
     row is a `Copy` as a list: time, routing key, content header and body in base64, size of the body.
@@ -29,13 +31,17 @@ class ReadTap(Query, about="tap"):
     exchange: str
     pattern: str
     is_topic: bool
+    copies: int = COPIES_DEFAULT
+    body_bytes: int = BODY_BYTES_DEFAULT
+    is_last: bool = False
 
 
 def answer_tap(name: str, actions: NodeActions, query: ReadTap) -> Iterator[Any]:
     is_wanted = partial(_matches_topic, query.pattern) if query.is_topic else _key_matcher(query.pattern)
     target = Target(query.vhost, query.exchange, (query.pattern, query.is_topic), is_wanted)
+    room = None if query.is_last else TapRoom(query.copies, query.body_bytes)
     try:
-        copies, skipped, is_new = actions.read_tap(query.user, query.tap_id, target)
+        copies, skipped, is_new = actions.read_tap(query.user, query.tap_id, target, room)
     except ResourceError as error:
         yield {"node": name, "refused": error.text}
         return

@@ -18,7 +18,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT
 from node.protocols.amqp10.wire import performatives as p
 from node.session.flow_control.memory_guard import Room
-from node.session.monitoring.taps import BUFFERED_COPIES_MAX, TAPS_MAX, Target
+from node.session.monitoring.taps import COPIES_MAX, TAPS_MAX, TapRoom, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
 from tests.multiplying.memory_scene import GUEST, TRANSACTIONS, WARM_UP, Create, Peer, Row, Scene, Speaker
@@ -748,8 +748,9 @@ def _tap(scene: Scene) -> Create:
 
     def create(number: int) -> None:
         key = str(number)
-        context_of(scene.core).taps.read(key, key, Target("/", "amq.topic", key, lambda each, _: each == key))
-        client.publish(key, *[bytes(5_000)] * BUFFERED_COPIES_MAX, exchange="amq.topic")
+        target = Target("/", "amq.topic", key, lambda each, _: each == key)
+        context_of(scene.core).taps.read(key, key, target, TapRoom(COPIES_MAX))
+        client.publish(key, *[bytes(1_000)] * COPIES_MAX, exchange="amq.topic")
 
     return create
 

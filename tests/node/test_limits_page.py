@@ -98,6 +98,8 @@ CONSTANTS = {
         "new timelines per process and second": "session.tracing.publishes.TRACED_PER_S_MAX",
         "trace rules per virtual host": "management.api.resources.messages.trace.rules.RULES_MAX",
         "live views per cluster": "session.monitoring.taps.TAPS_MAX",
+        "messages that a node keeps between two polls of a live view": "session.monitoring.taps.COPIES_MAX",
+        "size of those messages": "session.monitoring.taps.COPIED_BYTES_MAX",
         "size of the audit trail (`audit_bytes_max`)": "limits.AUDIT_BYTES_MAX",
         "audit records that wait for shard 1": "broker.metadata.audit.outboxes.OUTBOXES_BYTES_MAX",
         "users with their own room in the audit trail, for each group and kind of record": (

@@ -5,6 +5,7 @@ hashing exchange, and end an auto-delete one; and confirms would wait for its qu
 and ends when nobody reads it.
 """
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
@@ -19,15 +20,29 @@ TAPS_MAX: Final = 16
 TAPS_PER_USER_MAX: Final = 8
 LEASE_MS: Final = 10_000
 """A tap ends so long after its last read."""
-BUFFERED_COPIES_MAX: Final = 50
-"""Between two reads. Further messages are only counted."""
-COPIED_BYTES_MAX: Final = 256 << 10
-"""The same in bytes."""
-BODY_BYTES_MAX: Final = 4096
-"""Of each copy."""
+COPIES_DEFAULT: Final = 50
+COPIES_MAX: Final = 1000
+BODY_BYTES_DEFAULT: Final = 4096
+BODY_BYTES_MAX: Final = 256 << 10
+COPIED_BYTES_DEFAULT: Final = 256 << 10
+COPIED_BYTES_MAX: Final = 1 << 20
 
 TruncatedMessage = tuple[Record, int]
 """A message with the beginning of its body, and the size of the whole body."""
+MessageReader = Callable[[int], Iterable[TruncatedMessage]]
+"""It gets how many bytes of each body are wanted."""
+
+
+class TapRoom(NamedTuple):
+    """Between two reads, a tap keeps so many copies with so much of each body. It only counts further messages."""
+
+    copies: int = COPIES_DEFAULT
+    body_bytes: int = BODY_BYTES_DEFAULT
+
+    @property
+    def size_bytes(self) -> int:
+        """The copy that reaches this size is the last."""
+        return min(max(self.copies * self.body_bytes, COPIED_BYTES_DEFAULT), COPIED_BYTES_MAX)
 
 
 class Copy(NamedTuple):
@@ -59,23 +74,25 @@ class TapReadResult(NamedTuple):
 
 
 class _Tap(Timer):
-    __slots__ = ("copies", "size_bytes", "skipped", "target")
+    __slots__ = ("copies", "free_bytes", "room", "skipped", "target")
 
-    def __init__(self, target: Target, end: Callable[[], object]) -> None:
+    def __init__(self, target: Target, room: TapRoom, end: Callable[[], object]) -> None:
         super().__init__(end)
         self.target = target
         self.copies: list[Copy] = []
-        self.size_bytes = self.skipped = 0
+        self.room = room
+        self.free_bytes = room.size_bytes
+        self.skipped = 0
 
-    def add(self, at_ms: int, count: int, read: Callable[[], Iterable[TruncatedMessage]]) -> None:
+    def add(self, at_ms: int, count: int, read: MessageReader) -> None:
         self.skipped += count
-        if len(self.copies) == BUFFERED_COPIES_MAX or self.size_bytes >= COPIED_BYTES_MAX:
+        if len(self.copies) == self.room.copies or self.free_bytes <= 0:
             return
-        for record, body_bytes in islice(read(), BUFFERED_COPIES_MAX - len(self.copies)):
+        for record, body_bytes in islice(read(self.room.body_bytes), self.room.copies - len(self.copies)):
             self.copies.append(Copy(at_ms, record, body_bytes))
             self.skipped -= 1
-            self.size_bytes += len(record.header) + len(record.body)
-            if self.size_bytes >= COPIED_BYTES_MAX:
+            self.free_bytes -= len(record.header) + len(record.body)
+            if self.free_bytes <= 0:
                 return
 
 
@@ -86,27 +103,32 @@ class Taps:
         open: by user and id. Publishers call the methods `observe...` only if there are any.
     """
 
-    __slots__ = ("_node", "_timers", "open")
+    __slots__ = ("_ended", "_node", "_timers", "open")
 
     def __init__(self, node: NodeInterface, timers: Timers) -> None:
         self._node = node
         self._timers = timers
+        self._ended = deque[tuple[tuple[str, str], int]](maxlen=TAPS_MAX)  # key and time
         self.open: dict[tuple[str, str], _Tap] = {}
 
-    def read(self, user: str, tap_id: str, target: Target) -> TapReadResult:
+    def read(self, user: str, tap_id: str, target: Target, room: TapRoom | None) -> TapReadResult:
         """Empty a tap, and renew its lease. If it does not exist or has another target, it begins now.
+
+        Without `room` for further copies, it ends, and a read that this one has overtaken does not begin it again.
 
         Raises:
             ResourceError: there are too many.
         """
-        key = (user, tap_id)
-        old = self.open.get(key)
-        if old is None:
-            self._check_limits(user)
-        else:
+        key, now_ms = (user, tap_id), self._node.cluster_ms()
+        old = self.open.pop(key, None)
+        if old is not None:
             self._timers.drop(old)
-        tap = self.open[key] = _Tap(target, partial(self.open.pop, key))
-        self._timers.after(LEASE_MS, tap)
+        if room is None:
+            self._ended.append((key, now_ms))
+        elif not any(each == key and now_ms - at_ms < LEASE_MS for each, at_ms in self._ended):
+            self._check_limits(user)
+            tap = self.open[key] = _Tap(target, room, partial(self.open.pop, key))
+            self._timers.after(LEASE_MS, tap)
         if old is None or old.target[:3] != target[:3]:
             return TapReadResult([], 0, is_new=True)
         return TapReadResult(old.copies, old.skipped, is_new=False)
@@ -129,7 +151,7 @@ class Taps:
         destination: Sequence[str],
         topic: str,
         count: int,
-        read: Callable[[], Iterable[TruncatedMessage]],
+        read: MessageReader,
     ) -> None:
         """`destination` is an exchange and a routing key. `read` is called only for a tap that has room."""
         exchange, routing_key = destination
@@ -139,8 +161,8 @@ class Taps:
                 tap.add(self._node.cluster_ms(), count, read)
 
 
-def _read_records(packed: bytes, count: int) -> Iterator[TruncatedMessage]:
+def _read_records(packed: bytes, count: int, body_bytes_max: int) -> Iterator[TruncatedMessage]:
     offset = 0
     for _ in range(count):
-        record, body_bytes, offset = read_truncated(packed, offset, BODY_BYTES_MAX)
+        record, body_bytes, offset = read_truncated(packed, offset, body_bytes_max)
         yield record, body_bytes

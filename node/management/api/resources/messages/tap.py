@@ -14,7 +14,7 @@ from node.broker.exchanges.topic_trie import split_words
 from node.errors import ResourceError
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
-from node.management.api.parsing.models import Model, check_unicode, takes
+from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.amqp10 import show_amqp10
@@ -27,20 +27,29 @@ from node.message.records import Record
 from node.session.access.access_control import access_error, permission_error, topic_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client import Row
-from node.session.monitoring.taps import Copy
+from node.session.monitoring.taps import BODY_BYTES_DEFAULT, BODY_BYTES_MAX, COPIES_DEFAULT, COPIES_MAX, Copy
 from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 ID_SIZE_MAX: Final = 64
 PATTERN_WORDS_MAX: Final = 16
 """Of a pattern. Publishers pay for matching it."""
-MESSAGES_MAX: Final = 100
-"""In one answer, from all nodes."""
+FULL_TAPS_PER_ANSWER_MAX: Final = 2
+"""An answer has at most the copies of so many full taps, however many nodes there are."""
 TEMPORARY_QUEUE: Final = f"{SERVER_NAME_PREFIX}live-view"
 
 
 class TapBody(Model):
     id: str = Field(description="Chosen by the caller, and the same in each poll.")
+    count: Count = Field(
+        COPIES_DEFAULT, description=f"Messages that a node keeps until the next poll, up to {COPIES_MAX}."
+    )
+    truncate: Count = Field(BODY_BYTES_DEFAULT, description=f"Bytes of each payload, up to {BODY_BYTES_MAX}.")
+    last: bool = Field(False, description="End the view with this poll. The next one needs a new `id`.")
+
+    def query(self, user: str, vhost: str, exchange: str, pattern: str, *, is_topic: bool) -> ReadTap:
+        room = min(self.count, COPIES_MAX), min(self.truncate, BODY_BYTES_MAX)
+        return ReadTap(user, self.id, vhost, exchange, pattern, is_topic, *room, self.last)
 
 
 class ExchangeTapBody(TapBody):
@@ -55,7 +64,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
         """Get copies of the messages that were published since the last call with this `id`.
 
         `skipped` counts those above the limits. `started` names the nodes that watch only from now on, and
-        `unreachable` those that do not. The view ends 10 seconds after its last call.
+        `unreachable` those that do not. The view ends 10 seconds after its last call, or with `last`.
         """
         vhost, caller = request.vhost, request.caller
         exchange, body = find_exchange(request).name, request.body(ExchangeTapBody)
@@ -80,7 +89,9 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
             is_forbidden = topic_error(reader, "read", exchange, [copy.record.routing_key])
             return None if is_forbidden and not is_by_pattern else _show(copy)
 
-        return await read_tap(request, ReadTap(caller.name, body.id, vhost, exchange, pattern, False), show)
+        return await read_tap(
+            request, body.query(caller.name, vhost, exchange, pattern, is_topic=False), show
+        )
 
 
 async def require_consumer_rights(request: ApiRequest, subscription: str = "") -> None:
@@ -119,7 +130,7 @@ async def read_tap(request: ApiRequest, query: ReadTap, show: Callable[[Copy], R
         lambda row: _decode(query.exchange, row), [row for row in rows if isinstance(row, list)]
     )
     copies.sort(key=attrgetter("at_ms"))
-    messages = await map_cooperatively(show, copies[:MESSAGES_MAX])
+    messages = await map_cooperatively(show, copies[: FULL_TAPS_PER_ANSWER_MAX * query.copies])
     # A node of an older release answers without a row.
     silent = set(request.view.names.values()) - {node["node"] for node in nodes}
     return {

@@ -14,7 +14,6 @@ from node.management.api.resource import Resource
 from node.management.api.resources.messages.tap import TapBody, read_tap, require_consumer_rights, show_copy
 from node.management.api.resources.mqtt.paging import check_text
 from node.management.api.resources.mqtt.retained import TopicAccess, show_properties, topic_access_of
-from node.management.tap_queries import ReadTap
 from node.message.records import stored_form
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
 from node.session.clients.client import Row
@@ -44,7 +43,7 @@ class MqttTap(Resource, path="mqtt/tap/{vhost}", serves_retired=True):
         if error := await topics.error_for(wanted):
             raise error
         await require_consumer_rights(request, SUBSCRIPTION_QUEUE)
-        query = ReadTap(request.caller.name, body.id, topics.vhost, EXCHANGE, wanted, True)
+        query = body.query(request.caller.name, topics.vhost, EXCHANGE, wanted, is_topic=True)
         return await read_tap(request, query, partial(_show, topics))
 
 

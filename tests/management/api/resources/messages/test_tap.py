@@ -96,6 +96,28 @@ def test_a_flood_is_counted_and_a_large_message_is_cut(api: ApiDriver) -> None:
     assert poll(api).json["skipped"] == 7
 
 
+def test_a_caller_may_ask_for_more_room_up_to_the_limits(api: ApiDriver) -> None:
+    client, room = api.connect(), {"count": 10**6, "truncate": 10**8}
+    poll(api, **room)
+    client.publish("k", *[b"x"] * 1200, exchange="shop")
+    answer = poll(api, **room)
+    assert (len(column(answer)), answer.json["skipped"]) == (1000, 200)
+    client.publish("k", *[b"x" * 100_000] * 13, exchange="shop")
+    answer = poll(api, **room)
+    assert (list(map(len, column(answer))), answer.json["skipped"]) == ([100_000] * 11, 2)
+
+
+def test_last_poll_gets_the_rest_and_ends_the_view(api: ApiDriver) -> None:
+    poll(api)
+    api.connect().publish("k", b"rest", exchange="shop")
+    assert column(poll(api, last=True)) == ["rest"]
+    assert column(poll(api)) == []  # it was on its way at Ctrl-C
+    assert context_of(api.core).taps.open == {}
+    api.alone.wait(taps.LEASE_MS // 50 + 1)
+    poll(api)
+    assert len(context_of(api.core).taps.open) == 1
+
+
 def test_views_are_limited_for_each_user_and_for_all(api: ApiDriver) -> None:
     api.add_user("ben", "management", vhost="/")
     for user in ("guest", "anna"):
