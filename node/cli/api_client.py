@@ -143,14 +143,21 @@ class ApiClient:
         return self._parse(self._request("GET", path, query=query), "GET", path)
 
     def poll(self, *path: str, report: Callable[[str], None], **query: str) -> Iterator[Any]:
-        """GET again and again. It outlasts a restart of the node, or waits until a load balancer has chosen another."""
+        """GET again and again; see `repeat`."""
+        return self.repeat(lambda: self.get(*path, **query), report=report)
+
+    @staticmethod
+    def repeat(
+        ask: Callable[[], Any], *, report: Callable[[str], None], ends_s: float = float("inf")
+    ) -> Iterator[Any]:
+        """Until `ends_s`, it outlasts a restart of the node, or waits until a load balancer has chosen another."""
         answered_s, is_reported = time.monotonic(), False
         while True:
             try:
-                yield self.get(*path, **query)
+                yield ask()
                 answered_s, is_reported = time.monotonic(), False
             except Unavailable as error:
-                if time.monotonic() >= answered_s + UNAVAILABLE_S_MAX:
+                if time.monotonic() >= min(answered_s + UNAVAILABLE_S_MAX, ends_s):
                     raise
                 if not is_reported:
                     report(f"{error}; trying again for {UNAVAILABLE_S_MAX} s")

@@ -6,6 +6,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_name_completer, add_name_value_pairs
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
+from node.cli.watching import add_watch_options, watch
 
 _EXCHANGE_COLUMNS = {
     "EXCHANGE": "name",
@@ -47,6 +48,12 @@ def add_exchanges(commands: Commands) -> None:
     add_name_value_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
     delete = add_command(group, "delete", _delete, "delete an exchange", "shop", of="exchange")
     delete.add_argument("--if-unused", action="store_true", help="only if nothing is bound to it")
+    text = "show what is published to an exchange, without taking any message"
+    watch_ = add_command(group, "watch", _watch, text, "shop --key 'order.#' --count 10", of="exchange")
+    watch_.add_argument(
+        "--key", default="#", metavar="PATTERN", help="only these routing keys, with * and # (#)"
+    )
+    add_watch_options(watch_)
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -65,6 +72,11 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     query = {"if-unused": "true"} if options.if_unused else {}
     api.delete("exchanges", options.vhost or "/", options.exchange, **query)
     print_line(f"exchange {options.exchange} deleted")
+
+
+def _watch(api: ApiClient, options: argparse.Namespace) -> None:
+    path = ("exchanges", options.vhost or "/", options.exchange or "amq.default", "tap")
+    watch(api, options, path, {"routing_key": options.key}, what=f"exchange {options.exchange}")
 
 
 def add_bindings(commands: Commands) -> None:

@@ -1,17 +1,21 @@
-"""`warren mqtt`: sessions, subscriptions and retained messages, and publishing to a topic."""
+"""`warren mqtt`: sessions, subscriptions and retained messages, and publishing and subscribing to topics."""
 
 import argparse
 import os
 import sys
 from base64 import b64encode
+from collections.abc import Iterator
+from itertools import islice
 from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_list_command, count
 from node.cli.commands.mosquitto import add_import
 from node.cli.listing import show_fields
-from node.cli.output import print_line, print_note, show_item, show_json, show_list
+from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
 from node.cli.quantities import duration_s
+from node.cli.watching import PAYLOAD_BYTES_MAX, add_watch_options, watch
+from node.fatal_errors import ConfigError
 
 PAGE_SIZE = 500
 PREVIEW_BYTES = 60
@@ -58,6 +62,13 @@ def add_mqtt(commands: Commands) -> None:
     publish.add_argument(
         "--expiry", type=duration_s, metavar="DURATION", help="when the message expires, such as 1h (never)"
     )
+    text = "show the messages of a topic filter as they are published"
+    subscribe = add_command(group, "subscribe", _subscribe, text, "'home/#' --count 10", has_vhost=True)
+    subscribe.add_argument("filter", nargs="?", default="#", help="a topic filter (#)")
+    subscribe.add_argument(
+        "--no-retained", action="store_true", help="do not begin with the retained messages"
+    )
+    add_watch_options(subscribe)
     delete = add_command(
         group, "delete", _delete, "delete a session or a retained message", "session door-17", has_vhost=True
     )
@@ -113,13 +124,32 @@ def _list_retained(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _fetch_all_pages(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> list[Any]:
+    return list(islice(_iterate_pages(api, options, collection, **query), options.count))
+
+
+def _iterate_pages(
+    api: ApiClient, options: argparse.Namespace, collection: str, **query: str
+) -> Iterator[Any]:
     cursor: str | None = ""
-    items, size = list[Any](), str(min(options.count or PAGE_SIZE, PAGE_SIZE))
-    while cursor is not None and (options.count is None or len(items) < options.count):
+    size = str(min(options.count or PAGE_SIZE, PAGE_SIZE))
+    while cursor is not None:
         page = api.get("mqtt", collection, options.vhost or "/", count=size, cursor=cursor, **query)
-        items += page["items"]
+        yield from page["items"]
         cursor = page["next"]
-    return items[: options.count]
+
+
+def _subscribe(api: ApiClient, options: argparse.Namespace) -> None:
+    def retained() -> Iterator[Item]:
+        for each in _iterate_pages(
+            api, options, "retained", filter=options.filter, truncate=str(PAYLOAD_BYTES_MAX)
+        ):
+            is_cut = each["payload_bytes"] > PAYLOAD_BYTES_MAX
+            yield {**each, "retain": True, "published_at_ms": None, "truncated": is_cut}
+
+    if options.filter.partition("/")[0] == "$SYS":
+        raise ConfigError("only an MQTT client gets the topics below $SYS: use one, or see warren status")
+    path, earlier = ("mqtt", "tap", options.vhost or "/"), () if options.no_retained else retained()
+    watch(api, options, path, {"filter": options.filter}, what=f"topics {options.filter}", earlier=earlier)
 
 
 def _publish(api: ApiClient, options: argparse.Namespace) -> None:
