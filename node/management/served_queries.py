@@ -5,6 +5,7 @@ from functools import partial
 from node.management import queue_moves, recovery, standbys
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.arrivals import ForwardingCounts, answer_forwarding_counts
+from node.management.api.resources.messages.key_sample import SampleKeys, answer_sample
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.moved_ids import TranslateIds, answer_translation
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
@@ -29,6 +30,7 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(TranslateIds, partial(answer_translation, view))
     queries.serve(ForwardingCounts, partial(answer_forwarding_counts, view))
     queries.serve(ShardKeys, partial(answer_keys, view))
+    queries.serve(SampleKeys, partial(answer_sample, view))
     queries.serve(AuditPages, partial(answer_pages, view, managed.changes))
     queries.serve(FindMessage, partial(answer_find, view, actions))
     queries.serve(RecentLosses, partial(answer_losses, view))

@@ -111,6 +111,16 @@ test("a fair queue shows each key's backlog, and what holds it back", async () =
   await row("ben").getByText("the key's limit of unacked messages").waitFor();
 });
 
+test("a sample finds whose messages wait, by a header that it offers", async () => {
+  const card = page.getByRole("region", { name: "Whose messages wait?" });
+  await button("Take a sample").click();
+  await card.getByRole("row", { name: /imports 100%/ }).waitFor();
+  await button("header:user").click();
+  await card.getByRole("row", { name: /anna 99.5% 600/ }).waitFor();
+  await card.getByText("Sampled 603 of 603 ready messages").waitFor();
+  await checkPage("sample");
+});
+
 test("a policy for streams offers their keys", async () => {
   await page.goto(`${PAGE}#/admin/policies/%2F/week`);
   assert.equal(await page.getByLabel("max-age").inputValue(), "7D");

@@ -1,4 +1,4 @@
-/** The keys of a queue with x-order-by or x-fair-by. */
+/** The keys of a queue with x-order-by or x-fair-by, and samples of any backlog. */
 import { request } from "./client";
 import type { Message } from "./messages";
 import type { Queue } from "./queues";
@@ -30,4 +30,17 @@ export interface KeyBacklog extends Pick<BusyKey, "key" | "messages_waiting"> {
 /** The largest, or that of `key` unless it is empty. */
 export function loadBacklogs({ vhost, name }: Queue, key: string, signal: AbortSignal): Promise<KeyBacklog[]> {
   return request(["queues", vhost, name, "keys"], { query: { view: "backlog", count: COUNT, key }, signal });
+}
+
+export interface KeySample {
+  messages_ready: number;
+  sampled: number;
+  key_count: number;
+  keys: { key: string; share: number; messages_estimated: number }[];
+  header_names: string[];
+}
+
+/** The most frequent keys in a sample of the ready messages. `by` is `header:NAME`, `routing-key` or a property. */
+export function sampleKeys({ vhost, name }: Queue, by: string, signal: AbortSignal): Promise<KeySample> {
+  return request(["queues", vhost, name, "keys", "sample"], { query: { by, count: COUNT }, signal });
 }

@@ -15,8 +15,8 @@ export function formatRate(value: number): string {
 }
 
 /** 1 is 100 %. */
-export function percent(share: number): string {
-  return share.toLocaleString(language.value, { style: "percent" });
+export function percent(share: number, maximumFractionDigits = 0): string {
+  return share.toLocaleString(language.value, { style: "percent", maximumFractionDigits });
 }
 
 export function size(bytes: number): string {

@@ -273,6 +273,8 @@ def test_busy_keys_are_read_from_afar(cluster: Cluster) -> None:
     cluster.run(500)
     (backlog,) = cluster.far("GET", "queues/%2F/keyed/keys?view=backlog&key=keyed").json
     assert (backlog["key"], backlog["messages_waiting"], backlog["held_by"]) == ("keyed", 1, "x-order-by")
+    (key,) = cluster.far("GET", "queues/%2F/keyed/keys/sample?by=routing-key").json["keys"]
+    assert (key["key"], key["sampled"]) == ("keyed", 1)
     queue = cluster.far("GET", "queues/%2F/keyed").json
     assert (queue["held_by"], queue["fairness"]["messages_unindexed"]) == ("x-order-by", 0)
 

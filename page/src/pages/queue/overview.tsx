@@ -7,6 +7,7 @@ import { QueueBooks } from "./books";
 import { Consumers } from "./consumers";
 import { DangerZone } from "./danger-zone";
 import { DedupIds } from "./dedup-ids";
+import { KeySample } from "./key-sample";
 import { Keys } from "./keys";
 import { QueueLatency } from "./latency";
 import { Pause } from "./pause";
@@ -20,6 +21,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
       {queue.stream && <Readers queue={queue} />}
       {queue.fairness && <Backlogs queue={queue} fairness={queue.fairness} />}
       <MessageCharts history={history} isStream={queue.type === "stream"} />
+      <KeySample queue={queue} />
       <div class="beside">
         {queue.books && <QueueBooks queue={queue} books={queue.books} />}
         {queue.type !== "stream" && <QueueLatency queue={queue} />}

@@ -1,7 +1,7 @@
 """`.../keys`: the keys of an ordered or fair queue. A key is part of a message, so it needs the permission to read."""
 
 from collections.abc import AsyncIterator
-from typing import Any, Literal
+from typing import Any, Final, Literal
 from zlib import crc32
 
 from pydantic import Field
@@ -27,6 +27,8 @@ from node.management.stats.shard_queries import ShardQuery
 from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
+SAMPLE_ADVICE: Final = "sample its messages with `warren queues keys --by header:NAME`"
+
 
 class KeysParams(Model):
     count: Count = COUNT_DEFAULT
@@ -49,7 +51,7 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
             missing = (
                 "x-fair-by" if is_backlog else "x-order-by" if params.view else "x-order-by or x-fair-by"
             )
-            raise errors.bad_request(f"queue '{record.name}' has no {missing}")
+            raise errors.bad_request(f"queue '{record.name}' has no {missing}: {SAMPLE_ADVICE}")
         only = None if params.key is None else crc32(check_unicode("key", params.key))
         await request.require(
             Capability.FAIR_QUEUES if is_backlog or only is not None else Capability.ORDERED_QUEUES
