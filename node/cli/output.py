@@ -5,7 +5,9 @@ Names come from clients, so their control characters are escaped.
 
 import json
 import re
+import shutil
 import sys
+import textwrap
 import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
@@ -93,6 +95,29 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
         ).rstrip()
         for line in lines
     )
+
+
+def terminal_columns() -> int:
+    return shutil.get_terminal_size().columns
+
+
+def wrap(text: str, indent: int = 2) -> str:
+    """Break a paragraph for the terminal. A command in backticks stays in one line, so that it can be copied."""
+    glued = re.sub("`[^`]*`", lambda command: command[0].replace(" ", "\0"), printable(text))
+    columns = max(terminal_columns(), 2 * indent)
+    lines = textwrap.fill(
+        glued, columns, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False
+    )
+    return lines.replace("\0", " ")
+
+
+def shorten(text: str, columns: int) -> str:
+    """Leave out the middle of a name that is too wide: similar names differ at their ends."""
+    text = printable(text)
+    if display_width(text) <= columns:
+        return text
+    kept = (columns - 3) // (2 if text.isascii() else 4)
+    return f"{text[:kept]}...{text[-kept:]}"
 
 
 def printable(text: str) -> str:

@@ -1,39 +1,35 @@
-"""`warren status`: fetches /status from a node, and prints it as tables or as JSON."""
+"""`warren status`: fetches /status from a node, and prints it as a summary, as tables or as JSON."""
 
 import json
-import time
-from collections.abc import Iterable, Mapping, Sequence
+import sys
+from collections.abc import Mapping
 from typing import cast
 
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE, locate
 from node.cli.arguments import Commands, add_cluster_options
 from node.cli.contexts import Context
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
-from node.cli.mild_alarms import MILD_ALARMS
-from node.cli.output import Item, printable, table
-from node.cli.standby_report import role_line
-from node.cli.times import format_span
 from node.cli.waiting import send_and_wait
 
 TIMEOUT_S = 10.0
-QUEUES_SHOWN_MAX = 50
-MEMORY_HOLDERS_SHOWN_MAX = 5
-HOLDER_BYTES_MIN = 1 << 20
-AGE_SHOWN_S_MIN = 10
-QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "letters", "consumers")
 
 Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
 
 
 def add_status(commands: Commands) -> None:
-    parser = commands.add_parser("status", help="show members, shards, queues and alarms", allow_abbrev=False)
+    parser = commands.add_parser(
+        "status", help="show what is wrong, the nodes and the queues", allow_abbrev=False
+    )
     parser.description = "Show the cluster as one node sees it."
     add_cluster_options(parser, "--http")
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.set_defaults(run=lambda options: run_status(options.url, as_json=options.json))
+    parser.add_argument("--all", action="store_true", help="print all tables, as into a pipe")
+    parser.set_defaults(
+        run=lambda options: run_status(options.url, as_json=options.json, has_all=options.all)
+    )
 
 
-def run_status(url: str | Context | None, *, as_json: bool) -> int:
+def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> int:
     """Print the status as one node sees it. `url`: see `locate`."""
     given = locate(url)
     try:
@@ -42,8 +38,19 @@ def run_status(url: str | Context | None, *, as_json: bool) -> int:
         if given:
             raise
         raise Unavailable(f"{error}; to ask another node, give --url or set {URL_VARIABLE}") from error
-    print(json.dumps(status, indent=2) if as_json else render(status), flush=True)
+    print(json.dumps(status, indent=2) if as_json else _format(status, has_all=has_all), flush=True)
     return 0
+
+
+def _format(status: Json, *, has_all: bool) -> str:
+    # Imported here: --json needs neither, and a script no summary.
+    if sys.stdout.isatty() and not has_all:
+        from node.cli.status_summary import summarize_status  # noqa: PLC0415
+
+        return summarize_status(status)
+    from node.cli.status_tables import render  # noqa: PLC0415
+
+    return render(status)
 
 
 def fetch(url: str | Target, path: str, *, timeout_s: float, is_patient: bool = False) -> Json:
@@ -67,200 +74,3 @@ def fetch(url: str | Target, path: str, *, timeout_s: float, is_patient: bool = 
 
 def _excerpt(body: bytes) -> str:
     return body[:200].decode("utf-8", "replace").strip()
-
-
-def render(status: Json) -> str:
-    """Format the answer of `/status` as tables."""
-    state = "ready" if status["is_ready"] else "not ready"
-    here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
-    if (site := _standby_status(status)) and site["role"] == "standby":  # it has no members, shards or queues
-        return "\n".join(
-            [
-                f"{here}, version {status['version']}",
-                *_role_lines(status),
-                *_scrub_lines(status),
-                "",
-                *_warning_lines(status),
-                *_alarm_section({**status, "members": []}),
-            ]
-        )
-    clients = f"{status['connections']} connections, {status['channels']} channels, up {status['uptime_s']} s"
-    queues = _list_field(status, "queues")
-    shown = queues[:QUEUES_SHOWN_MAX]
-    parts = [
-        f"{here}, version {status['version']}",
-        clients,
-        *_role_lines(status),
-        *_fault_tolerance_lines(status),
-        *_scrub_lines(status),
-        "",
-        _table("MEMBER ID ADDRESS STATE RTT_MS", [_member_row(member) for member in _list_field(status, "members")]),
-        "",
-        _table("SHARD LEADER REPLICAS TERM COMMIT APPLIED LAG QUEUES LOG_BYTES",
-               [_shard_row(shard) for shard in _list_field(status, "shards")]),
-        "",
-        _table("QUEUE VHOST SHARD READY UNACKED DELAYED DEAD_LETTERS CONSUMERS",
-               [_queue(queue) for queue in shown])
-        if shown else "no queues",
-    ]  # fmt: skip
-    if isinstance(count := status["queue_count"], int) and count > len(shown):
-        parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
-    if any(queue["ready"] is None for queue in shown):
-        parts.append("?: no replica of the shard responds")
-    return "\n".join([*parts, "", *_memory_lines(status), *_warning_lines(status), *_alarm_section(status)])
-
-
-def _scrub_lines(status: Json) -> list[str]:
-    """A node of an older release reports none."""
-    return [describe_scrub(cast("Item", status["scrub"]))] if status.get("scrub") else []
-
-
-def describe_scrub(scrub: Item) -> str:
-    last = "no scrub has ended yet"
-    if scrub["ended_ms"] is not None:
-        last = f"the last scrub ended {format_span(max(0, int(time.time() - scrub['ended_ms'] / 1000)))} ago"
-    if scrub["state"] == "idle":
-        return last if scrub["ended_ms"] is None else f"{last}, and found {scrub['outcome']}"
-    return f"a scrub is at {scrub_percent(scrub)} %, and has found {scrub['outcome']}; {last}"
-
-
-def scrub_percent(scrub: Item) -> int:
-    """Stays below 100, because the store can grow during a pass."""
-    return min(99, int(100 * scrub["checked_bytes"] / max(1, scrub["total_bytes"])))
-
-
-def _memory_lines(status: Json) -> list[str]:
-    """A node of an older release reports none."""
-    lines = []
-    for process in cast("list[Item]", status.get("memory", [])):
-        holders = [
-            each
-            for each in process["holders"][:MEMORY_HOLDERS_SHOWN_MAX]
-            if each["bytes"] >= HOLDER_BYTES_MIN
-        ]
-        rest_bytes = sum([each["bytes"] for each in process["holders"][len(holders) :]])
-        rows = [(each["name"], each["bytes"], _largest_queue(each)) for each in holders]
-        rows += [
-            ("smaller holders", rest_bytes, ""),
-            ("the program", process["program_bytes"], ""),
-            ("freed, for reuse", process["freed_bytes"], ""),
-            ("unexplained", process["unexplained_bytes"], ""),
-        ]
-        age = f", {process['age_s']} s ago" if process["age_s"] >= AGE_SHOWN_S_MIN else ""
-        lines += [
-            f"memory of {process['process']}: {_mib(process['used_bytes'])} MiB{age}",
-            _table("HOLDER MIB LARGEST_QUEUE", [[name, _mib(size), queue] for name, size, queue in rows]),
-            "",
-        ]
-    return lines
-
-
-def _largest_queue(holder: Item) -> str:
-    if holder["queue"] is None:
-        return ""
-    return f"{holder['queue']} in {holder['vhost']} ({_mib(holder['queue_bytes'])})"
-
-
-def _mib(size_bytes: int) -> str:
-    return f"{size_bytes / (1 << 20):.1f}"
-
-
-def _warning_lines(status: Json) -> list[str]:
-    """A node of an older release reports none."""
-    if not status.get("warnings"):
-        return []
-    return [
-        "warnings",
-        *[f"  {each['name']}: {each['text']}" for each in _list_field(status, "warnings")],
-        "",
-    ]
-
-
-def _alarm_section(status: Json) -> list[str]:
-    """A node that is down is an alarm only after the time of a restart, but never a reason to say that all is well."""
-    down = [
-        f"{member['name']} is down" + (f", and {member['note']}" if member.get("note") else "")
-        for member in _list_field(status, "members")
-        if not member["is_up"]
-    ]
-    alarms = _list_field(status, "alarms")
-    if not alarms:
-        return down or ["no alarms"]
-    mild = [each for each in alarms if each["name"] in MILD_ALARMS]
-    critical = [each for each in alarms if each not in mild]
-    return [*([] if critical else down), "alarms", *_alarm_lines(critical + mild)]
-
-
-def _alarm_lines(alarms: Sequence[Json]) -> list[str]:
-    """The alarms that dead nodes cause take one line: it has all their names, and the text of the first."""
-    outage = [each for each in alarms if each.get("down")]
-    rows = [(str(each["name"]), each["text"]) for each in alarms if each not in outage]
-    if outage:
-        rows.insert(0, (", ".join({str(each["name"]): None for each in outage}), outage[0]["text"]))
-    return [f"  {names}: {text}" for names, text in rows]
-
-
-def _standby_status(status: Json) -> Item | None:
-    """A node of an older release does not report it."""
-    return cast("Item | None", status.get("standby"))
-
-
-def _role_lines(status: Json) -> list[str]:
-    """Nothing for a cluster that has never had to do with a standby."""
-    site = _standby_status(status)
-    if not site or (site["role"] == "primary" and not site["standbys"] and not site["predecessor"]):
-        return []
-    return [printable(f"role: {role_line(site)}")]
-
-
-def _fault_tolerance_lines(status: Json) -> list[str]:
-    """A node of an older release does not report it."""
-    count = status.get("failures_tolerated")
-    return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
-
-
-def _list_field(status: Json, key: str) -> list[Json]:
-    return cast("list[Json]", status[key])
-
-
-def _member_row(member: Json) -> list[str]:
-    state = member.get("state", "active")  # an older release does not report it
-    rtt = "-" if member["rtt_ms"] is None else f"{member['rtt_ms']}"
-    return [
-        f"{member['name']}",
-        f"{member['id']}",
-        f"{member['address']}",
-        ("up" if member["is_up"] else "DOWN") + ("" if state == "active" else f", {state}"),
-        rtt,
-    ]
-
-
-def _shard_row(shard: Json) -> list[str]:
-    replicas = _list_field(shard, "replicas")
-    voters = ",".join(str(replica["node"]) for replica in replicas if replica["role"] != "learner")
-    lags = [f"{replica['node']}:{replica['lag']}" for replica in replicas if replica["lag"]]
-    group = "meta" if shard["group"] == 0 else f"{shard['group']}"
-    numbers = [f"{shard[key]}" for key in ("term", "commit", "applied")]
-    return [
-        group,
-        f"{shard['leader'] or 'NONE'}",
-        voters,
-        *numbers,
-        ",".join(lags) or "0",
-        f"{shard['queues']}",
-        f"{shard['log_bytes']}",
-    ]
-
-
-def _queue(queue: Json) -> list[str]:
-    where = f"{queue['node']}" if queue["node"] else f"{queue['shard']}"
-    return [
-        f"{queue['name']}",
-        f"{queue['vhost']}",
-        where,
-        *["?" if queue[key] is None else f"{queue[key]}" for key in QUEUE_COUNT_FIELDS],
-    ]
-
-
-def _table(header: str, rows: Iterable[Sequence[str]]) -> str:
-    return table(header.split(), rows)

@@ -239,7 +239,7 @@ class MemoryHolders:
         """The memory alarm, which begins with `shortage`."""
         self.refresh()
         if self.last is None:
-            problem = f"{shortage}; the node is still counting what holds it, see `warren status`;"
+            problem = f"{shortage}; the node is still counting what holds it, see `warren status --all`;"
             return Finding(problem, GENERAL_ADVICE)
         return self.last.alarm(shortage)
 

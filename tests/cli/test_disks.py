@@ -6,7 +6,7 @@ import pytest
 
 from node.cli import api_client, progress_line
 from node.cli.main import main
-from node.cli.status import describe_scrub
+from node.cli.scrub_report import describe_scrub
 from node.management.scrubs import ScrubStatus
 from tests.cli.http_peer import Peer, peer
 

@@ -8,7 +8,8 @@ import pytest
 
 from node.cli import api_client
 from node.cli.main import main
-from node.cli.status import render
+from node.cli.status_summary import summarize_status
+from node.cli.status_tables import render
 from tests.cli.http_peer import (
     NOT_FOUND,
     Peer,
@@ -157,6 +158,9 @@ def test_status_of_a_node_names_its_role_once_there_are_two_sites() -> None:
     unasked = [{"name": "n2", "is_up": False}]
     shown = render(status | {"standby": standby(), "members": unasked})
     assert ("role: standby of https://east" in shown, "n2" in shown) == (True, False)
+    summary = summarize_status(status | {"standby": standby(), "members": unasked})
+    assert summary.startswith("All is well: n1 reports no alarm.")
+    assert ("Role: standby of https://east" in summary, "n2" in summary) == (True, False)
 
 
 def test_user_who_follows_is_not_advised_to_get_permissions(

@@ -10,7 +10,7 @@ import pytest
 from cluster.membership import roster_changes
 from cluster.replication.envelope import Health
 from cluster.roster import Profile, State
-from node.cli.status import render
+from node.cli.status_tables import render
 from node.management.alarms import members, replicas
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.status import render
+from node.cli.status_tables import render
 from node.management.memory_holders import (
     GENERAL_ADVICE,
     LABELS_AND_ADVICE,
@@ -84,7 +84,7 @@ def test_status_lists_the_holders_and_what_is_unexplained(
     api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.management.memory_holders.WAIT_S_MAX", None)
-    monkeypatch.setattr("node.cli.status.HOLDER_BYTES_MIN", 0)
+    monkeypatch.setattr("node.cli.status_tables.HOLDER_BYTES_MIN", 0)
 
     async def read() -> tuple[str, str]:
         return await api.read("/status"), await api.read("/metrics")

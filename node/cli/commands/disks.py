@@ -11,7 +11,7 @@ from node.cli.listing import show_fields
 from node.cli.moves import REPORT_S
 from node.cli.output import Item, print_line, print_note
 from node.cli.progress_line import ProgressLine
-from node.cli.status import describe_scrub, scrub_percent
+from node.cli.scrub_report import describe_scrub, scrub_percent
 
 _SIZE_FIELDS = ("allocated", "used", "reclaimable")
 _COLUMNS = {field.upper(): field for field in ("name", *_SIZE_FIELDS, "shrink", "error")}

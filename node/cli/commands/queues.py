@@ -1,6 +1,7 @@
 """`warren queues`: list, declare, change, show, pause, purge and delete queues."""
 
 import argparse
+import sys
 from itertools import chain
 
 from node.cli.api_client import ApiClient, without_unset
@@ -17,11 +18,13 @@ from node.cli.changes import add_dry_run, apply_or_preview, make_change_command
 from node.cli.commands.forgetting import add_forget_ids
 from node.cli.effects import describe_ignored_arguments
 from node.cli.http_client import RequestError, Unavailable
+from node.cli.key_sample import show_sample
 from node.cli.listing import show
 from node.cli.moves import describe_progress
 from node.cli.output import Item, print_line, print_note, print_warnings, show_item, show_json
 from node.cli.progress_line import ProgressLine
 from node.cli.times import format_local_time, format_span
+from node.fatal_errors import ConfigError
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -82,7 +85,10 @@ def add_queues(commands: Commands) -> None:
     )  # fmt: skip
     add_name_value_pairs(change_, "arguments", "such as x-max-length=1000; null restores the declared value")
     add_dry_run(change_)
-    show_ = add_command(group, "show", _show, "show all fields of a queue", "orders", of="queue")
+    show_ = add_command(
+        group, "show", _show, "show the state and the settings of a queue", "orders", of="queue"
+    )
+    show_.add_argument("--all", action="store_true", help="print every field, as into a pipe")
     add_json(show_)
     _add_keys_command(group)
     delete = add_command(
@@ -102,8 +108,17 @@ def add_queues(commands: Commands) -> None:
 
 
 def _add_keys_command(group: Commands) -> None:
-    text = "list the largest keys of a fair queue, or the longest busy ones of an ordered queue"
-    keys = add_command(group, "keys", _list_ordering_keys, text, "orders", of="queue")
+    text = "list whose messages wait: by the keys of a fair or ordered queue, or by any header"
+    keys = add_command(group, "keys", _list_keys, text, "orders --by header:customer", of="queue")
+    keys.add_argument(
+        "--by",
+        metavar="KEY",
+        help="sample the ready messages of any queue by header:NAME, routing-key, exchange, "
+        "or a property such as app-id, user-id or type",
+    )
+    keys.add_argument(
+        "--sample", type=count, metavar="N", help="with --by: how many messages, up to 10000 (default: 1000)"
+    )
     keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
     keys.add_argument("--key", help="only this key")
     keys.add_argument(
@@ -125,6 +140,17 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
     path, body = ("queues", options.vhost or "/", options.queue), {"arguments": dict(options.arguments)}
     apply_or_preview(api, options, "PATCH", *path, body=body, done=f"queue {options.queue} changed")
+
+
+def _list_keys(api: ApiClient, options: argparse.Namespace) -> None:
+    if options.by is not None and options.key is not None:
+        raise ConfigError("--key does not go with --by: to find the messages of one key, use warren browse")
+    if options.by is not None:
+        show_sample(api, options)
+    elif options.sample is not None:
+        raise ConfigError("--sample needs --by, such as --by header:customer")
+    else:
+        _list_ordering_keys(api, options)
 
 
 def _list_ordering_keys(api: ApiClient, options: argparse.Namespace) -> None:
@@ -155,8 +181,14 @@ def _oldest_age_column(key: Item) -> Item:
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
     queue = api.get("queues", options.vhost or "/", options.queue)
-    (show_json if options.json else show_item)(queue)
-    print_warnings(describe_ignored_arguments(queue))
+    if options.json or options.all or not sys.stdout.isatty():
+        (show_json if options.json else show_item)(queue)
+        print_warnings(describe_ignored_arguments(queue))
+        return
+    # Imported here: it loads the table of the queue arguments.
+    from node.cli.queue_summary import summarize_queue  # noqa: PLC0415
+
+    print(summarize_queue(queue), flush=True)
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:

@@ -16,7 +16,8 @@ from aiohttp.web import Application
 from node.auth import http_login as login
 from node.auth.http_login import parse_login
 from node.cli.http_client import RequestError
-from node.cli.status import fetch, render
+from node.cli.status import fetch
+from node.cli.status_tables import render
 from node.config.addresses import Address
 from node.management.http import access
 from node.management.http import server as http

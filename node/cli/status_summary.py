@@ -1,0 +1,122 @@
+"""`warren status` at a terminal: what is wrong comes first, and then the nodes and the longest queues."""
+
+import time
+from typing import Final
+
+from node.cli.mild_alarms import MILD_ALARMS
+from node.cli.moves import describe_move
+from node.cli.output import Item, format_count, shorten, table, terminal_columns, wrap
+from node.cli.scrub_report import describe_scrub
+from node.cli.standby_report import problems as standby_problems
+from node.cli.standby_report import role_line
+from node.cli.status_tables import describe_state
+from node.cli.times import format_span
+
+QUEUES_SHOWN_MAX: Final = 10
+_COUNTS_COLUMNS: Final = 40
+"""What the table of the queues needs beside their names."""
+
+
+def summarize_status(status: Item) -> str:
+    """A node of an older release lacks some of the fields."""
+    site = status.get("standby") or {}
+    is_standby = site.get("role") == "standby"  # it has no members, shards or queues
+    warnings = [f"Warning {each['name']}: {each['text']}" for each in status.get("warnings", ())]
+    problems = _problems(status, is_standby=is_standby)
+    sections = [
+        [wrap(each) for each in problems or [_all_is_well(status, is_standby=is_standby)]],
+        [wrap(each) for each in warnings],
+        [wrap(each) for each in _facts(status, site)],
+        [] if is_standby else _nodes(status),
+        [] if is_standby else _queues(status),
+        [] if is_standby else ["For shards and memory, add --all."],
+    ]
+    return "\n\n".join("\n".join(lines) for lines in sections if lines)
+
+
+def _all_is_well(status: Item, *, is_standby: bool) -> str:
+    """Some alarms, such as that of a certificate, are known only to their own node."""
+    count = len(status["members"])
+    nodes = "" if is_standby or count == 1 else f"all {count} nodes are up, and "
+    return f"All is well: {nodes}{status['node']} reports no alarm."
+
+
+def _problems(status: Item, *, is_standby: bool) -> list[str]:
+    """The gravest first. What becomes an alarm only after a while is named at once."""
+    alarms = sorted(status["alarms"], key=lambda alarm: alarm["name"] in MILD_ALARMS)
+    # The alarms that dead nodes cause are one incident, and the first of them tells it.
+    outage = [alarm for alarm in alarms if alarm.get("down")]
+    lines = [_describe_alarm(alarm) for alarm in alarms if alarm not in outage[1:]]
+    if is_standby:
+        return lines + [
+            f"This standby needs attention: {each}." for each in standby_problems(status["standby"])
+        ]
+    down = [
+        f"{each['name']} is down" + (f", and {member['note']}." if member.get("note") else ".")
+        for member in status["members"]
+        for each in (member.get("processes", ()) if member["is_up"] else [member])
+        if not each["is_up"]
+    ]
+    unready = [] if status["is_ready"] else [f"{status['node']} is not ready for clients."]
+    shards, leaderless = status["shards"], []
+    if not outage and (count := sum(shard["leader"] is None for shard in shards)):
+        leaderless = [f"{count} of {len(shards)} shards have no leader, so their clients wait."]
+    return [*down, *unready, *leaderless, *lines]
+
+
+def _describe_alarm(alarm: Item) -> str:
+    age = format_span(max(0, int(time.time() - alarm["since_ms"] / 1000)))
+    return (
+        f"{'Alarm' if alarm['name'] in MILD_ALARMS else 'ALARM'} {alarm['name']}, for {age}: {alarm['text']}"
+    )
+
+
+def _facts(status: Item, site: Item) -> list[str]:
+    node = f"{status['node']} (version {status['version']})"
+    lines = [f"Cluster {status['cluster']}, seen by {node}."]
+    if site and (site["role"] != "primary" or site["standbys"] or site["predecessor"]):
+        lines.append(f"Role: {role_line(site)}.")
+    if (scrub := status.get("scrub")) and (scrub["state"] != "idle" or scrub["ended_ms"] is not None):
+        lines.append(f"On {status['node']}, {describe_scrub(scrub)}.")
+    if site.get("role") == "standby":
+        return lines
+    connections = format_count(status["connections"], "connection")
+    lines.append(f"{status['node']} has run for {format_span(status['uptime_s'])}, and has {connections}.")
+    if spare := status.get("failures_tolerated"):
+        lines.append(
+            f"All queues go on if {format_count(spare, 'more node')} {'fails' if spare == 1 else 'fail'}."
+        )
+    elif spare == 0 and len(status["members"]) > 1:
+        lines.append("The failure of one more node can stop queues.")
+    return lines + [f"{describe_move(move)}." for move in status.get("moves", ())]
+
+
+def _nodes(status: Item) -> list[str]:
+    rows = [[member["name"], describe_state(member), member["address"]] for member in status["members"]]
+    return [table(["NODE", "STATE", "ADDRESS"], rows)]
+
+
+def _queues(status: Item) -> list[str]:
+    """Those out of reach come first."""
+    queues, total = status["queues"], status["queue_count"]
+    if not queues:
+        return ["There are no queues."]
+    shown = sorted(queues, key=lambda queue: (queue["ready"] is not None, -(queue["ready"] or 0)))[
+        :QUEUES_SHOWN_MAX
+    ]
+    vhost_columns = min(max(len(queue["vhost"]) for queue in shown), 16)
+    rows = [
+        [
+            shorten(queue["name"], max(terminal_columns() - _COUNTS_COLUMNS - max(vhost_columns, 5), 16)),
+            shorten(queue["vhost"], 16),
+            *["?" if queue[key] is None else f"{queue[key]:,}" for key in ("ready", "unacked", "consumers")],
+        ]
+        for queue in shown
+    ]
+    lines = [table(["QUEUE", "VHOST", "READY", "UNACKED", "CONSUMERS"], rows)]
+    if shown[0]["ready"] is None:
+        lines.append("?: no node with a copy of the queue answers.")
+    if total > len(shown):
+        among = f"the first {len(queues):,} of {total:,}" if total > len(queues) else f"{total:,}"
+        lines.append(wrap(f"These are the longest of {among} queues: see `warren queues`."))
+    return lines
