@@ -6,7 +6,7 @@ spellings for users.
 
 import re
 from fractions import Fraction
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, TypeGuard
 
 DAY_MS: Final = 86_400_000
 TEXT_CHARS_MAX: Final = 200
@@ -57,6 +57,11 @@ class Rate(NamedTuple):
 class AmbiguousUnit(ValueError):
     def __init__(self, value: object) -> None:
         super().__init__(f"{_quote(value)} is ambiguous: write min for minutes, or mo for months")
+
+
+def has_unit(value: object) -> TypeGuard[str]:
+    """Whether it is a text with a letter. A bare number is left to the rules of the place that takes it."""
+    return isinstance(value, str) and any(map(str.isalpha, value[:TEXT_CHARS_MAX]))
 
 
 # --- durations ---------------------------------------------------------------------------------------

@@ -21,6 +21,7 @@ from node.units import (
     format_duration,
     format_rate,
     format_size,
+    has_unit,
     parse_duration_ms,
     parse_rate,
     parse_size,
@@ -29,6 +30,11 @@ from node.units import (
 
 _INTEGER_MAX: Final = (1 << 63) - 1
 """Of a field table."""
+_CONSUMER_ROWS: Final = {
+    "x-consumer-timeout": QUEUE_ARGUMENTS["x-consumer-timeout"],
+    "x-stream-offset": QUEUE_ARGUMENTS["x-max-age"],
+}
+"""For each argument of a consumer, one of queues that takes the same durations."""
 
 
 def normalize_arguments(
@@ -53,17 +59,21 @@ def normalize_definition(definition: Mapping[str, Any]) -> dict[str, Any]:
     }
 
 
+def normalize_consumer_arguments(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Like `normalize_arguments`, for those of a consumer."""
+    return {name: _normalize(_CONSUMER_ROWS.get(name), value, None) for name, value in arguments.items()}
+
+
 def _normalize(row: QueueArgument | None, value: Any, stored: Any) -> Any:
-    if row is None or row.values.kind not in _WRITERS or not isinstance(value, str):
+    if row is None or row.values.kind not in _WRITERS or not has_unit(value):
         return value
     values = row.values
-    if values.check(value, {}) is not None:
-        try:
-            value = _WRITERS[values.kind](value)
-        except ValueError:
-            return value
-    rank = values.rank(value)
-    return stored if isinstance(stored, str) and rank is not None and values.rank(stored) == rank else value
+    try:
+        written = value if values.check(value, {}) is None else _WRITERS[values.kind](value)
+    except ValueError:
+        return value
+    is_same = isinstance(stored, str) and values.rank(stored) == values.rank(written) is not None
+    return stored if is_same else written
 
 
 def _write_ms(text: str) -> int:
@@ -71,9 +81,6 @@ def _write_ms(text: str) -> int:
 
 
 def _write_bytes(text: str) -> int:
-    """A bare number in a text stays the wrong type that it is for RabbitMQ."""
-    if not text.rstrip()[-1:].isalpha():
-        raise ValueError(text)
     return _fit_integer(parse_size(text))
 
 
@@ -83,8 +90,7 @@ def _fit_integer(number: int) -> int:
     return number
 
 
-def write_age(text: str) -> str:
-    """A duration as `age_ms` reads it. Raises ValueError if it is none, or not a whole number of seconds."""
+def _write_age(text: str) -> str:
     return _format_age(parse_duration_ms(text, is_age=True))
 
 
@@ -109,7 +115,7 @@ def _write_rate(text: str) -> str:
 _WRITERS: Final[dict[str, Callable[[str], int | str]]] = {
     "ms": _write_ms,
     "bytes": _write_bytes,
-    "age": write_age,
+    "age": _write_age,
     "rate": _write_rate,
 }
 """By `Values.kind`. Each raises ValueError."""

@@ -26,7 +26,7 @@ from node.broker.priorities import FIRST_LOW_LANE
 from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import AmqpError
 from node.message.field_types import type_name
-from node.units import parse_duration_ms, parse_rate
+from node.units import has_unit, parse_duration_ms, parse_rate
 
 Check = Callable[[Any, Arguments], str | None]
 """Gets a value, and all arguments. Returns what is wrong with the value, or None."""
@@ -131,7 +131,7 @@ def age_ms(text: str) -> int:
 
 
 def _check_retention(value: Any, arguments: Arguments) -> str | None:
-    return _check_text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
+    return _check_text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7d"')
 
 
 def _check_lenient_boolean(value: Any, _: Arguments) -> str | None:
@@ -147,10 +147,7 @@ def parse_boolean(value: Any) -> bool | None:
 def _check_rate(value: Any, _: Arguments) -> str | None:
     if isinstance(value, str) and rate_interval_ns(value):
         return None
-    return (
-        '"expected a rate such as 20/s, 600/m, 5000/h, 10/D or 1/2s: '
-        'a whole number from 1 to a billion, in a period of up to 31D"'
-    )
+    return '"expected a rate such as 20/s, 600/min, 10/d or 1/2s: up to a billion, in a period of up to 31d"'
 
 
 def rate_interval_ns(text: str) -> int:
@@ -217,6 +214,18 @@ class Values(NamedTuple):
         """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
         return self._replace(check=lambda *given: self.check(*given) and f'"expected {expected}"')
 
+    def advice_on_unit(self, value: Any) -> str:
+        """What to write for an invalid value that is a number with a unit. RabbitMQ's terms say nothing of units."""
+        is_attempt = has_unit(value) and value.lstrip()[:1].isdigit()
+        return _UNIT_ADVICE_BY_KIND.get(self.kind, "") if is_attempt else ""
+
+
+_UNIT_ADVICE_BY_KIND = {
+    "ms": "expected milliseconds, or a duration such as 30s, 10min, 1h30m, 7d or 2mo",
+    "bytes": "expected bytes, or a size such as 500MB or 10GiB",
+    "age": "expected whole seconds with a unit, such as 30s, 10min, 1h30m or 7d",
+}
+
 
 def _one_of(*allowed: str, otherwise: str) -> Values:
     def check(value: Any, arguments: Arguments) -> str | None:
@@ -234,14 +243,14 @@ _PRIORITY = Values(_check_priority, "count", f"0 to {PRIORITY_MAX}")
 _DEDUP_IDS = Values(_check_dedup_max, "count", f"ids, 1 to {DEDUP_IDS_MAX:,}")
 _OFFSET = Values(_check_initial_offset, "count", "the offset of the first message, up to 2^60")
 _QUEUE_VERSION = Values(_check_queue_version, "count", "1 or 2")
-_BYTES = Values(_check_not_negative, "bytes", "bytes of bodies, from 0")
+_BYTES = Values(_check_not_negative, "bytes", "a size of bodies, from 0")
 _FILTER_SIZE = Values(_check_filter_size, "bytes", "16 to 255")
-_TIME = Values(_check_milliseconds, "ms", "0 to ten years")
-_EXPIRY = Values(_check_expires, "ms", "1 to ten years")
-_TIMEOUT = Values(_check_not_negative, "ms", "a time; 0 for none")
+_TIME = Values(_check_milliseconds, "ms", "a duration, 0 to ten years")
+_EXPIRY = Values(_check_expires, "ms", "a duration, 1 ms to ten years")
+_TIMEOUT = Values(_check_not_negative, "ms", "a duration; 0 for none")
 _MAX_AGE = Values(_check_max_age, "age", "an age", rank=_rank_age)
 _RETENTION = _MAX_AGE._replace(check=_check_retention)
-_AGE = _MAX_AGE.expecting("a time with its unit, such as 30s, 10m, 12h or 7D")
+_AGE = _MAX_AGE.expecting("a time with its unit, such as 30s, 10min, 1h30m or 7d")
 _RATE = Values(_check_rate, "rate", "a rate", rank=_rank_rate)
 _TEXT = Values(_check_text, "text", "a text")
 _EXCHANGE = Values(_check_text, "exchange", 'an exchange, or `""` for the default exchange')
@@ -344,10 +353,10 @@ _ALWAYS = 0
 _ROWS = (
     QueueArgument("x-expires", _EXPIRY, "expires_ms", _ALWAYS,
         ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="never",
-        hint="Milliseconds until an unused queue is deleted."),
+        hint="Time until an unused queue is deleted, such as 7d."),
     QueueArgument("x-message-ttl", _TIME, "ttl_ms", _ALWAYS,
         ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
-        hint="Milliseconds until a message expires."),
+        hint="Time until a message expires, such as 1h30m."),
     QueueArgument("x-dead-letter-exchange", _EXCHANGE, "dead_letter_exchange", _ALWAYS,
         ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
         hint="Receives the queue's dead letters. amq.default routes by queue name."),
@@ -362,7 +371,7 @@ _ROWS = (
         hint="Maximum number of ready messages."),
     QueueArgument("x-max-length-bytes", _BYTES, "bytes_max", _ALWAYS,
         ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.ACTS, default="none",
-        hint="Maximum size of all ready messages, or of all in a stream."),
+        hint="Maximum size of all ready messages, or of all in a stream, such as 10GiB."),
     _no_effect("x-max-in-memory-length", _LENGTH, ByPolicy.OPERATOR, InStreams.REFUSED, Redeclared.SAME),
     _no_effect("x-max-in-memory-bytes", _BYTES, ByPolicy.OPERATOR, InStreams.REFUSED, Redeclared.SAME),
     QueueArgument("x-max-priority", _PRIORITY, "priority_max", _ALWAYS,
@@ -383,7 +392,7 @@ _ROWS = (
     _no_effect("x-quorum-target-group-size", _POSITIVE, ByPolicy.ORDINARY, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4),
     QueueArgument("x-max-age", _MAX_AGE, "max_age", _ALWAYS,
         ByPolicy.ORDINARY, Change.LIVE, InStreams.ONLY, Redeclared.SAME, Older.ACTS, default="none",
-        hint="How long a stream keeps a message, such as 12h or 7D."),
+        hint="How long a stream keeps a message, such as 12h or 7d."),
     _no_effect("x-stream-max-segment-size-bytes", _BYTES, ByPolicy.ORDINARY, InStreams.ONLY, Redeclared.SAME),
     _no_effect("x-stream-filter-size-bytes", _FILTER_SIZE, ByPolicy.NO, InStreams.ONLY_IGNORED, Redeclared.SAME),
     _no_effect("x-initial-cluster-size", _POSITIVE, ByPolicy.NO, InStreams.ONLY, Redeclared.SAME),
@@ -393,19 +402,19 @@ _ROWS = (
         hint="How often a delivery may fail."),
     QueueArgument("x-consumer-timeout", _TIMEOUT, "consumer_timeout_ms", _ALWAYS,
         ByPolicy.ORDINARY, Change.REFUSED, InStreams.UNCOMPARED, Redeclared.ANY_SINCE_0_4, Older.ACTS, default="none",
-        hint="Milliseconds that a consumer may leave a message unacked."),
+        hint="How long a consumer may leave a message unacked, such as 30min."),
     QueueArgument(DISCONNECTED_TIMEOUT, _TIMEOUT, "disconnected_timeout_ms", _ALWAYS,
         ByPolicy.ORDINARY, Change.REFUSED, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4, Older.DORMANT, default="0",
-        hint="Milliseconds until the unacked messages of a lost node are requeued."),
+        hint="Time until the unacked messages of a lost node are requeued."),
     QueueArgument("x-delayed-retry-type", _RETRY_TYPE, "retry_type", _ALWAYS,
         ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="`disabled`",
         hint="Which requeued messages are delayed before redelivery."),
     QueueArgument("x-delayed-retry-min", _TIME, "retry_ms", _ALWAYS,
         ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="0",
-        hint="Backoff in milliseconds, multiplied by the number of requeues."),
+        hint="Backoff, such as 5s, multiplied by the number of requeues."),
     QueueArgument("x-delayed-retry-max", _TIME, "retry_max_ms", _ALWAYS,
         ByPolicy.OPERATOR, Change.REFUSED, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="the minimum",
-        hint="Maximum backoff in milliseconds."),
+        hint="Maximum backoff, such as 10min."),
     _no_effect("x-member-placement-tag", _TEXT, ByPolicy.NO, InStreams.IGNORED, Redeclared.ANY_SINCE_0_4),
     QueueArgument("x-order-by", _ORDER_KEY, "order_by", Behaviour.RELEASE_0_5,
         ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",
@@ -424,7 +433,7 @@ _ROWS = (
         hint="Queues with the same name here stay in one shard, so transactions over them are atomic."),
     QueueArgument("x-delivery-rate", _RATE, "delivery_rate", Behaviour.RELEASE_1_1,
         ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
-        hint="Most deliveries to all consumers together, such as 20/s or 600/m."),
+        hint="Most deliveries to all consumers together, such as 20/s or 600/min."),
     QueueArgument("x-max-unacked", _COUNT, "unacked_max", Behaviour.RELEASE_1_1,
         ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.DORMANT, default="none",
         hint="Most unacked messages of all consumers together."),
@@ -448,7 +457,7 @@ _ROWS = (
         hint="The offset of a stream's first message."),
     QueueArgument("x-dedup-window", _AGE, "dedup_window", Behaviour.RELEASE_1_1,
         ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.DORMANT, default="none",
-        hint="How long an x-dedup-id is remembered, such as 10m."),
+        hint="How long an x-dedup-id is remembered, such as 10min."),
     QueueArgument("x-dedup-max", _DEDUP_IDS, "dedup_ids_max", Behaviour.RELEASE_1_1,
         ByPolicy.LIMIT, Change.LIVE, InStreams.COMPARED, Redeclared.SAME, Older.DORMANT,
         default="8,192; with a window 1,000,000", hint="Most x-dedup-id values that are remembered."),

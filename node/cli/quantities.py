@@ -18,6 +18,12 @@ def duration_s(text: str) -> int:
     return _read(partial(units.parse_duration_in, "s"), text, minimum=1)
 
 
+def age(text: str) -> str:
+    """It stays as it is written, so that the answer can spell out its units."""
+    _read(partial(units.parse_duration_ms, is_age=True), text, minimum=1)
+    return text
+
+
 def size_bytes(text: str) -> int:
     return _read(units.parse_size, text, minimum=1)
 
@@ -33,10 +39,11 @@ def _read(parse: Callable[[str], int], text: str, *, minimum: int) -> int:
 
 
 def print_meanings(arguments: Mapping[str, object]) -> None:
-    """Say in words what the durations, sizes and rates among these queue arguments mean."""
+    """Say in words what the durations, sizes and rates among these queue arguments or limits mean."""
     # Imported here: only a command that sets arguments needs their table.
+    from node.broker.metadata.accounts.limits import spell_limit  # noqa: PLC0415
     from node.broker.quantities import spell_argument  # noqa: PLC0415
 
     for name, value in arguments.items():
-        if words := spell_argument(name, value):
+        if words := spell_argument(name, value) or spell_limit(name, value):
             print_note(f"{name} is {words}")

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import BeforeValidator, ByteSize, TypeAdapter, ValidationError
 
-from node.units import parse_bytes_per_s, parse_duration_in, parse_size
+from node.units import has_unit, parse_bytes_per_s, parse_duration_in, parse_size
 
 _LOOSE_SIZE = re.compile(r"[+-]?[\d_]*\.?\d+(\s*(?!e[+-]?\d)[a-z].*|\s+#.*)?", re.IGNORECASE)
 """A complete number: only a unit or a comment follows it."""
@@ -15,8 +15,7 @@ _LOOSE_SIZE = re.compile(r"[+-]?[\d_]*\.?\d+(\s*(?!e[+-]?\d)[a-z].*|\s+#.*)?", r
 
 def _read_duration(unit: Literal["ms", "s"], value: object) -> object:
     """A number without a unit is left to pydantic, which also takes 60.0 and 1_000."""
-    has_unit = isinstance(value, str) and any(map(str.isalpha, value))
-    return parse_duration_in(unit, value) if has_unit else value
+    return parse_duration_in(unit, value) if has_unit(value) else value
 
 
 def _read_bytes(parse: Callable[[object], int], value: object) -> int:

@@ -70,5 +70,7 @@ class Values:
         """`reconnect-delay`, in seconds. With 0 RabbitMQ gives up, and Warren takes the default."""
         delay_s = self.given.get("reconnect-delay", 1)
         if type(delay_s) not in (int, float) or not 0 <= delay_s <= NUMBER_MAX:
-            raise ValueError("reconnect-delay must be a number of seconds")
+            raise ValueError(
+                "reconnect-delay must be a number of seconds, or a duration such as 500ms or 1min"
+            )
         return int(delay_s * 1000) or 1000

@@ -56,8 +56,11 @@ test("what is wrong with a limit stands beside it, and the others are set", asyn
   await expectFailedRequest(400, "/api/user-limits/");
   assert.equal(await form.getByLabel("Connections").inputValue(), "5");
   await form.getByLabel("Channels per node").fill("");
+  await form.getByLabel("Publish rate").fill("600/min");
+  await form.getByText("= 10 per second").waitFor();
   await form.getByRole("button", { name: "Save" }).click();
   await form.getByText("Saved.").waitFor();
+  await checkPage("limits");
 });
 
 test("a user is deleted after a confirmation", async () => {
@@ -109,7 +112,9 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await expectFailedRequest(400, "/api/dry-run/policies/");
   assert.equal(await ttl.evaluate((field) => field === document.activeElement), true);
   await ttl.fill("3600000");
-  await page.locator(".field", { has: ttl }).getByText("= 60 min").waitFor();
+  await page.locator(".field", { has: ttl }).getByText("= 1 hour").waitFor();
+  await ttl.fill("60min");
+  await page.locator(".field", { has: ttl }).getByText("= 60 minutes").waitFor();
   await page.getByText('"an hour" is not').waitFor({ state: "detached" });
   await page.getByRole("button", { name: "Preview" }).click();
   await page.getByRole("group", { name: "Warnings: 1" }).getByText("message-ttl 3,600,000").waitFor();

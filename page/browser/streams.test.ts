@@ -20,8 +20,10 @@ test("the overview counts streams apart, and a stream is declared", async () => 
   await page.getByText("New queue").click();
   await page.getByLabel("Name", { exact: true }).fill("clicks");
   await page.getByLabel("Type").selectOption("stream");
-  await page.getByLabel("x-max-age").fill("7D");
+  await page.getByLabel("x-max-age").fill("10M");
+  await page.getByText("= 10 months").waitFor();
   await checkPage("stream-new");
+  await page.getByLabel("x-max-age").fill("7d");
   await button("Add queue").click();
   await page.getByText("has its offset stored here").waitFor();
 });

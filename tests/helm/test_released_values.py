@@ -123,3 +123,12 @@ def test_immutable_fields_are_those_of_the_releases() -> None:
     }
     assert {name: installed.stateful_set[name] for name in immutable} == immutable
     assert installed.objects["Service/shop-warren-nodes"]["spec"]["clusterIP"] == "None"
+
+
+@needs_helm
+@pytest.mark.parametrize(("size", "claimed"), [("1.5Gi", "1.5Gi"), ("10GiB", "10Gi"), ("20 GB", "20G")])
+def test_values_take_the_units_of_a_node(size: str, claimed: str) -> None:
+    installed = install("--set", f"persistence.size={size},settings.scrub_interval_s=7d")
+    (claim,) = installed.stateful_set["volumeClaimTemplates"]
+    assert claim["spec"]["resources"]["requests"]["storage"] == claimed
+    assert installed.variable("WARREN_SCRUB_INTERVAL_S") == ["7d"]

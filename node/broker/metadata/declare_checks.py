@@ -99,6 +99,9 @@ def check_queue_arguments(
         if row.name == "x-order-by" and arguments.get("x-max-priority"):
             error = error or '"x-max-priority would reorder the messages of a key"'
         if error is not None:
+            is_number = row.values.kind in ("ms", "bytes")
+            advice = row.values.advice_on_unit(arguments[row.name]) if is_number else ""
+            error = f'"{advice}"' if advice else error
             raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
     if version >= Behaviour.RELEASE_1_1 and not is_change:
         _refuse_conflicts(subject, arguments, arguments)

@@ -7,6 +7,7 @@ from node.cli.arguments import Commands, add_command, add_group, add_name_comple
 from node.cli.http_client import RequestError
 from node.cli.listing import show_fields
 from node.cli.output import print_line
+from node.cli.quantities import print_meanings
 
 _COLUMNS = {"OF": "of", "NAME": "name", "LIMITS": "value"}
 
@@ -15,9 +16,10 @@ def add_limits(commands: Commands) -> None:
     group = add_group(commands, "limits", _list, "list limits, or change them")
     set_ = add_command(group, "set", _set, "limit a user or a virtual host", "max-connections=10 --user anna")
     set_.add_argument(
-        "limit", type=parse_name_value, metavar="NAME=NUMBER",
+        "limit", type=parse_name_value, metavar="NAME=VALUE",
         help="max-connections, max-channels or max-publish-rate of a user; "
-        "max-connections, max-queues, max-publish-rate or max-stored-bytes of a virtual host",
+        "max-connections, max-queues, max-publish-rate or max-stored-bytes of a virtual host; "
+        "a rate or a size may have a unit, such as 600/min or 10GiB",
     )  # fmt: skip
     clear = add_command(group, "clear", _clear, "remove a limit", "max-connections --user anna")
     clear.add_argument("limit", metavar="NAME", help="such as max-connections")
@@ -46,6 +48,7 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
     path = _owner_api_path(options)
     api.put(*path, name, body={"value": value})
     print_line(f"{name} of {path[1]} is {value}")
+    print_meanings({name: value})
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:

@@ -50,7 +50,7 @@ def add_create_commands(group: Commands) -> None:
     bridge.add_argument("--local-prefix", metavar="PREFIX", help="what these topics begin with here")
     bridge.add_argument("--remote-prefix", metavar="PREFIX", help="what they begin with at the other broker")
     for parser in (shovel, upstream, bridge):
-        add_name_value_pairs(parser, "--set", "further key of its parameter, such as reconnect-delay=5")
+        add_name_value_pairs(parser, "--set", "further key of its parameter, such as reconnect-delay=5s")
         parser.add_argument("--replace", action="store_true", help="if it exists, replace all its settings")
 
 

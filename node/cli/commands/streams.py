@@ -16,7 +16,7 @@ from node.cli.changes import make_change_command
 from node.cli.commands.forgetting import add_forget_names
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, format_count, print_line
-from node.cli.quantities import print_meanings, size_bytes
+from node.cli.quantities import age, print_meanings, size_bytes
 from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
 _COLUMNS = {
@@ -47,7 +47,9 @@ _DELETE_OFFSET_COMMAND = make_change_command(
 def add_streams(commands: Commands) -> None:
     group = add_group(commands, "streams", _list, "list streams, or change them", has_vhost=True)
     declare = _add_stream_command(group, "declare", _declare, "declare a stream", "--max-age 7d")
-    declare.add_argument("--max-age", metavar="AGE", help="how long it keeps a message, such as 12h or 7d")
+    declare.add_argument(
+        "--max-age", type=age, metavar="AGE", help="how long it keeps a message, such as 12h or 7d"
+    )
     declare.add_argument(
         "--max-bytes", type=size_bytes, metavar="SIZE", help="how much it keeps, such as 10GiB"
     )

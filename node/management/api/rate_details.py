@@ -16,6 +16,7 @@ from node.management.stats.cluster import SeriesDeltas
 from node.management.stats.message_stats import DELIVERY_COUNTERS
 from node.management.stats.queue_reader import Lengths
 from node.management.stats.time_series import LENGTH_COLUMNS, SAMPLE_S, Key
+from node.units import parse_duration_in
 
 INTERVALS_MAX: Final = 500
 """Age divided by increment. RabbitMQ refuses more."""
@@ -61,10 +62,9 @@ class SampleRange:
         self._ends_with_live_value = ends_ahead
         self._age_s = self._step_s = 0
         self._series_deltas: SeriesDeltas = {}
-        age, increment = request.query.get(f"{prefix}_age", ""), request.query.get(f"{prefix}_incr", "")
-        if not (_INTEGER.fullmatch(age) and _INTEGER.fullmatch(increment)):
+        age_s, step_s = [_read_seconds(request.query.get(f"{prefix}_{name}", "")) for name in ("age", "incr")]
+        if age_s is None or step_s is None:
             return  # RabbitMQ, too, ignores an incomplete range
-        age_s, step_s = int(age), int(increment)
         if age_s <= 0 or step_s <= 0:
             raise errors.bad_request(f"Invalid range parameters: age {age_s}, incr {step_s}")
         self._age_s, self._step_s = age_s, step_s
@@ -122,3 +122,11 @@ class SampleRange:
         if len(past) > 1 and times_s[1] - times_s[0] >= SAMPLE_S:
             details["rate"] = round((past[-1] - past[-2]) / (times_s[1] - times_s[0]), 2)
         return details
+
+
+def _read_seconds(text: str) -> int | None:
+    try:
+        seconds = int(text) if _INTEGER.fullmatch(text) else parse_duration_in("s", text)
+    except ValueError:
+        return None
+    return seconds if seconds < 10**18 else None

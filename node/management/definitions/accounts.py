@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import LIMIT_NAMES
+from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
 from node.broker.metadata.accounts.passwords import import_hash, required_version
 from node.broker.metadata.accounts.permissions import needs_new_syntax
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
@@ -115,7 +115,7 @@ class UserSection(Section):
         if "password_hash" in raw and not _hash_error(raw):
             user |= {key: get_string(raw, key) for key in ("password_hash", "hashing_algorithm")}
         if "limits" in raw:
-            user["limits"] = get_object(raw, "limits")
+            user["limits"] = normalize_limits(get_object(raw, "limits"))
         return user
 
     def warnings(self, raw: Entity) -> Iterator[str]:

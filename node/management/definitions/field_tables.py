@@ -7,6 +7,7 @@ base64. An import takes the second one.
 
 import math
 from base64 import b64decode, b64encode
+from collections.abc import Callable
 from typing import Any
 
 from node.broker.argument_tables import Arguments, decode_table, encode_table
@@ -32,11 +33,14 @@ def write_table(key: str, stored: Arguments) -> Entity:
     return {key: plain, ENCODED_TABLE_KEYS[key]: b64encode(encoded).decode()}
 
 
-def read_table(raw: Entity, key: str) -> Entity:
-    """Parse a table of a file into the fields that `write_table` gives. Raises InvalidDefinitions."""
+def read_table(raw: Entity, key: str, normalize: Callable[[Entity], Entity] = dict) -> Entity:
+    """Parse a table of a file into the fields that `write_table` gives. Raises InvalidDefinitions.
+
+    `normalize` gives its values their stored form. A table that comes with its encoding has that already.
+    """
     plain, name = get_object(raw, key), ENCODED_TABLE_KEYS[key]
     if name not in raw:
-        return {key: plain}
+        return {key: normalize(plain)}
     try:
         fields = write_table(key, decode_table(b64decode(get_string(raw, name), validate=True)))
     except (ValueError, AmqpError):

@@ -4,15 +4,17 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import LIMIT_NAMES
+from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import version_of_definition
 from node.broker.metadata.policies.parameter import JsonText, ParameterKey
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import Scope
+from node.broker.quantities import normalize_definition
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.links.kinds import COMPANION_PARSERS, KINDS
+from node.links.quantities import normalize_parameter
 from node.management.definitions.field_tables import exact_table, read_table, write_table
 from node.management.definitions.section import (
     ENCODED_TABLE_KEYS,
@@ -84,11 +86,11 @@ class ParameterSection(Section):
 
     def parse(self, raw: Entity) -> Entity:
         vhost, component, name = [get_string(raw, key) for key in self.identity]
-        value = _read_value(raw)
+        value = normalize_parameter(component, _read_value(raw))
         if component == OPERATOR_POLICY:
             value = _parse_policy(get_object(raw, "value"))
         elif component == LIMITS_COMPONENT:
-            value = get_object(raw, "value")
+            value = normalize_limits(get_object(raw, "value"))
         return _parameter(vhost, component, name, value)
 
     def warnings(self, raw: Entity) -> Iterator[str]:
@@ -98,7 +100,8 @@ class ParameterSection(Section):
         if component == OPERATOR_POLICY:
             yield from PolicySection().warnings(get_object(raw, "value"))
         elif component in KINDS or component in COMPANION_PARSERS:
-            if mistake := _validation_error((raw["vhost"], component, raw["name"]), _read_value(raw)):
+            value = normalize_parameter(component, _read_value(raw))
+            if mistake := _validation_error((raw["vhost"], component, raw["name"]), value):
                 yield f"it is only stored: {mistake}"
         elif component != LIMITS_COMPONENT:
             yield f"it is only stored: {unsupported_reason(component) or 'Warren has no such component'}"
@@ -181,7 +184,7 @@ def _parse_policy(raw: Entity) -> Entity:
     return {
         "pattern": get_string(raw, "pattern"),
         "apply-to": get_string(raw, "apply-to", "all"),
-        **read_table(raw, "definition"),
+        **read_table(raw, "definition", normalize_definition),
         "priority": priority,
     }
 

@@ -26,6 +26,7 @@ from node.broker.metadata.declare_checks import (
 )
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRecord
+from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import (
     BY_GROUP_ID,
     DORMANT_IN_OLD_QUEUES,
@@ -99,7 +100,8 @@ class QueueSection(Section):
         return _queue_entity(metadata, metadata.topology.queue(*entity_key.key))
 
     def parse(self, raw: Entity) -> Entity:
-        tables = read_table(raw, "arguments")
+        # The values of an old queue were never checked, and must come back as they were.
+        tables = read_table(raw, "arguments", dict if raw.get(BEFORE_1_1_FIELD) else normalize_arguments)
         if tables["arguments"] and ENCODED_TABLE_KEYS["arguments"] not in tables:
             tables["arguments"] = _without_invalid_hints(tables["arguments"])
         return {
@@ -109,7 +111,7 @@ class QueueSection(Section):
             "auto_delete": get_bool(raw, "auto_delete"),
             **tables,
             **(
-                {ONLINE_ARGUMENTS_FIELD: get_object(raw, ONLINE_ARGUMENTS_FIELD)}
+                {ONLINE_ARGUMENTS_FIELD: normalize_arguments(get_object(raw, ONLINE_ARGUMENTS_FIELD))}
                 if raw.get(ONLINE_ARGUMENTS_FIELD)
                 else {}
             ),

@@ -10,6 +10,7 @@ from node.broker.effects import GetResult, Rejection
 from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import DIRECT_REPLY_UID_BIT, BindingRecord, QueueRecord
+from node.broker.quantities import normalize_consumer_arguments
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
 from node.broker.queues.streams.commands import Whence, attach_reader
@@ -83,6 +84,8 @@ def consume(
     session = channel.session
     if tag in channel.consumers:
         raise NotAllowed(f"attempt to reuse consumer tag '{tag}'")
+    if options.arguments:
+        options = options._replace(arguments=normalize_consumer_arguments(options.arguments))
     charge = charges.of_consumer(options.arguments, has_own_queue=name == direct_reply.QUEUE)
     if refusal := (yield from session.context.memory.admit(channel, charge)):
         raise ResourceError(refusal)

@@ -30,7 +30,7 @@ export async function setLimits(of: Scope, name: string, limits: ReadonlyMap<Lim
   if (Object.keys(errors).length > 0) throw new ApiError(400, "", errors);
 }
 
-/** Input that is no integer stays text, for the node to reject with its own message. */
+/** Input that is no integer stays text, for the node to read or to reject. */
 export function numberOrText(input: string): number | string {
   const number = Number(input);
   return input.trim() !== "" && Number.isSafeInteger(number) ? number : input;

@@ -28,8 +28,9 @@ def broker(request: pytest.FixtureRequest) -> Any:
 
 @pytest.mark.parametrize(
     ("start", "first"),
-    [("first", 0), ("last", 3), ("next", 4), (1, 1), (-7, 0), (5, 5), (2**63 - 1, 6), ("3s", 2), ("1Y", 0)],
-)
+    [("first", 0), ("last", 3), ("next", 4), (1, 1), (-7, 0), (5, 5), (2**63 - 1, 6), ("3s", 2), ("1Y", 0),
+     ("3 seconds", 2), ("1h30m", 0)],
+)  # fmt: skip
 def test_reader_begins_at_its_offset(broker: Loopback, start: Any, first: int) -> None:
     client = writer(broker, 2)
     broker.tick(5000)
@@ -136,6 +137,19 @@ def test_standby_takes_over_from_a_reader_that_times_out(broker: Loopback) -> No
     broker.tick(5000)
     assert type(stuck.take_methods()[-1]) is m.BasicCancel
     assert offsets(standby) == [0, 1]
+
+
+def test_timeout_of_a_reader_may_have_a_unit(broker: Loopback) -> None:
+    writer(broker, 1)
+    client = broker.connect().login(capabilities=("consumer_cancel_notify",)).open()
+    client.call(m.BasicQos(prefetch_count=1), m.BasicQosOk)
+    client.send(
+        1, m.BasicConsume(queue="s", arguments={"x-stream-offset": "first", "x-consumer-timeout": "5s"})
+    )
+    broker.tick(4000)
+    assert offsets(client) == [0]
+    broker.tick(1000)
+    assert type(client.take_methods()[-1]) is m.BasicCancel
 
 
 def test_offset_never_makes_a_frame_too_large(broker: Loopback) -> None:

@@ -240,6 +240,12 @@ helm.sh/resource-policy: keep
 {{- mulf $number (get $units (trimPrefix $number .)) | ceil | int64 }}
 {{- end }}
 
+{{/* The size of a claim as Kubernetes writes it: 10GiB is 10Gi. */}}
+{{- define "warren.claimSize" -}}
+{{- $size := .Values.persistence.size | nospace | trimSuffix "B" | replace "ki" "Ki" }}
+{{- regexReplaceAll "K$" $size "k" }}
+{{- end }}
+
 {{/* YAML reads a bare `off` as false. */}}
 {{- define "warren.spread" -}}
 {{- .Values.spread | default "off" }}

@@ -99,11 +99,11 @@
 {{- $release := printf "kubectl -n %s delete statefulset %s --cascade=orphan" $.Release.Namespace $full }}
 {{- $size := .spec.resources.requests.storage }}
 {{- $installed := include "warren.bytes" $size | int64 }}
-{{- $wanted := include "warren.bytes" $.Values.persistence.size | int64 }}
+{{- $wanted := include "warren.bytes" (include "warren.claimSize" $) | int64 }}
 {{- if lt $wanted $installed }}
 {{- printf "persistence.size is %s for this cluster, and volumes cannot shrink. Nothing was changed." $size | fail }}
 {{- else if gt $wanted $installed }}
-{{- printf "persistence.size is %s in the StatefulSet, which Kubernetes cannot change. Nothing was changed. To grow the volumes while the pods keep running, run these commands, then upgrade again:\n  %s patch {} -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'\n  %s" $size $claimsOf $.Values.persistence.size $release | fail }}
+{{- printf "persistence.size is %s in the StatefulSet, which Kubernetes cannot change. Nothing was changed. To grow the volumes while the pods keep running, run these commands, then upgrade again:\n  %s patch {} -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'\n  %s" $size $claimsOf (include "warren.claimSize" $) $release | fail }}
 {{- end }}
 {{- $annotations := .metadata.annotations | default dict }}
 {{- range $key, $value := include "warren.texts" $.Values.persistence.annotations | fromYaml }}

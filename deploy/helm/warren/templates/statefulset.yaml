@@ -288,5 +288,5 @@ spec:
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.persistence.size }}
+            storage: {{ include "warren.claimSize" . }}
   {{- end }}

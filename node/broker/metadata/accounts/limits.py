@@ -5,10 +5,12 @@ each connection, so a connection is counted only if its user or its vhost has a 
 """
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from node.broker.metadata.records import Scope
 from node.errors import NotAllowed, PreconditionFailed
+from node.units import format_size, has_unit, parse_rate, parse_size
 
 CONNECTIONS = "max-connections"
 CHANNELS = "max-channels"
@@ -23,6 +25,36 @@ LIMIT_NAMES: dict[Scope, tuple[str, ...]] = {
 LIMIT_MAX = (1 << 63) - 1
 
 
+def normalize_limits(limits: Mapping[str, Any]) -> dict[str, Any]:
+    """Turn 10GiB and 600/min into the integers that the log holds. `check_limits` refuses what cannot be read."""
+    normalized = dict(limits)
+    for name, value in limits.items():
+        with suppress(ValueError):
+            normalized[name] = _read_limit(name, value)
+    return normalized
+
+
+def _read_limit(name: str, value: Any) -> Any:
+    if name == STORED_BYTES and has_unit(value):
+        return parse_size(value)
+    if name == PUBLISH_RATE and has_unit(value):
+        count, period_ms = parse_rate(value)
+        per_s, rest = divmod(count * 1000, period_ms)
+        if rest:
+            nearest = f"{per_s}/s or {per_s + 1}/s" if per_s else "1/s"
+            raise ValueError(f"it counts whole messages in a second, so write {nearest}")
+        return per_s
+    return value
+
+
+def spell_limit(name: str, value: Any) -> str:
+    """What a valid size or rate means, in words. Else empty."""
+    number = normalize_limits({name: value})[name]
+    if type(number) is not int or not 0 <= number <= LIMIT_MAX:
+        return ""
+    return {STORED_BYTES: format_size(number), PUBLISH_RATE: f"{number} per second"}.get(name, "")
+
+
 def check_limits(scope: Scope, limits: Mapping[str, Any]) -> None:
     """Raise 406 for a limit that a user or a vhost does not have, and for a value that is not an integer."""
     for name, value in limits.items():
@@ -33,11 +65,19 @@ def check_limits(scope: Scope, limits: Mapping[str, Any]) -> None:
         if value is None:
             continue
         if not isinstance(value, int) or isinstance(value, bool) or abs(value) > LIMIT_MAX:
-            raise PreconditionFailed(f"limit '{name}' must be a whole number")
+            raise PreconditionFailed(f"limit '{name}' must be a whole number{_unit_error(name, value)}")
         if name == PUBLISH_RATE and value == 0:
             raise PreconditionFailed(
                 f"limit '{name}' must not be 0: take away the permission to write instead"
             )
+
+
+def _unit_error(name: str, value: Any) -> str:
+    try:
+        _read_limit(name, value)
+    except ValueError as error:
+        return f": {error}"
+    return ""
 
 
 def is_reached(limits: Mapping[str, int], name: str, count: int) -> bool:

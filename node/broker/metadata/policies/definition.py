@@ -102,7 +102,8 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
         return ""
     error, name = f"is not a valid {KEY_DISPLAY_NAMES.get(key, key)}", argument_of_policy_key(key)
     is_own = name in QUEUE_ARGUMENTS and QUEUE_ARGUMENTS[name].since >= Behaviour.RELEASE_1_1
-    advice = QUEUE_ARGUMENTS[name].values.check(value, {}) if is_own else None
+    values = QUEUE_ARGUMENTS[name].values if name in QUEUE_ARGUMENTS else None
+    advice = values and (values.check(value, {}) if is_own else values.advice_on_unit(value))
     return f"{error}: " + advice.strip('"') if advice else error
 
 

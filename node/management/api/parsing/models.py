@@ -6,7 +6,9 @@ validators, which copy nothing and stop at the first error.
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import fields
+from functools import partial
 from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, TypeVar
 
 from pydantic import (
@@ -24,6 +26,7 @@ from node.limits import TAG_SIZE_MAX, TAGS_MAX
 from node.management.api import errors
 from node.management.api.parsing.json_reader import VALUES_MAX
 from node.message.properties import BasicProperties
+from node.units import has_unit, parse_duration_in, parse_duration_ms, parse_size
 
 LONG_DIGITS_MAX: Final = 18
 _EXPECTED_BY_ERROR_TYPE: Final = {"string_type": "a string", "int_type": "an integer"}
@@ -131,6 +134,16 @@ def _long_count(value: Any) -> int:
     return value
 
 
+def _quantity(parse: Callable[[str], int], expected: str, value: Any) -> int:
+    """A bare number has the unit that the name of its field says."""
+    if not has_unit(value):
+        return _count(value)
+    with suppress(ValueError):
+        if (number := parse(value)) < 10**LONG_DIGITS_MAX:
+            return number
+    raise ValueError(f"a non-negative integer, or {expected}")
+
+
 def _object(value: Any) -> dict[str, Any]:
     if not isinstance(value, dict):
         raise ValueError("an object")  # noqa: TRY004  # pydantic does not catch a TypeError
@@ -173,6 +186,9 @@ def _properties(value: Any) -> BasicProperties:
                 raise errors.bad_request(f"[not_int,{name}]")
         elif not isinstance(each, str):
             raise errors.bad_request(f"[not_string,{name}]")
+        elif name == "expiration" and has_unit(each):
+            with suppress(ValueError):  # the publish refuses it
+                known[name] = str(parse_duration_ms(each))
     return BasicProperties(**known)
 
 
@@ -192,6 +208,21 @@ LongCount = Annotated[
     WithJsonSchema({"type": "integer", "minimum": 0, "maximum": 10**LONG_DIGITS_MAX - 1}),
 ]
 """An offset or a time, which a command can carry."""
+_QUANTITY_SCHEMA: Final = WithJsonSchema({"type": "integer", "minimum": 0})
+"""Generated clients keep their integers. The reference says that a text with a unit is taken too."""
+Seconds = Annotated[
+    int,
+    PlainValidator(partial(_quantity, partial(parse_duration_in, "s"), "whole seconds such as 90s or 1h30m")),
+    _QUANTITY_SCHEMA,
+]
+Milliseconds = Annotated[
+    int,
+    PlainValidator(partial(_quantity, parse_duration_ms, "a duration such as 90s or 1h30m")),
+    _QUANTITY_SCHEMA,
+]
+Size = Annotated[
+    int, PlainValidator(partial(_quantity, parse_size, "a size such as 64KiB")), _QUANTITY_SCHEMA
+]
 Object = Annotated[dict[str, Any], PlainValidator(_object), WithJsonSchema({"type": "object"})]
 Arguments = Annotated[Object, BeforeValidator(lambda value: value or {})]
 Strings = Annotated[list[str], PlainValidator(_strings), WithJsonSchema(_STRING_LIST_SCHEMA)]

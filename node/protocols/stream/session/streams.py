@@ -17,6 +17,7 @@ from node.session.channels.streams import find_stream, query_stream, store_last_
 from node.session.pending_requests import Script
 from node.session.topology import declare
 from node.session.topology.lookup import await_metadata
+from node.units import has_unit
 
 Answer = Generator[None, Any, tuple[Any, ...]]
 """A script that returns a code, and the value of the answer if that has one."""
@@ -50,7 +51,8 @@ def check_name(name: str) -> None:
 def queue_arguments(arguments: dict[str, str]) -> Table:
     table: Table = {"x-queue-type": "stream"}
     for key, value in arguments.items():
-        if key in TEXT_ARGUMENTS:
+        is_size = key in NUMBER_ARGUMENTS and key.endswith("-bytes")
+        if key in TEXT_ARGUMENTS or (is_size and has_unit(value)):
             table[f"x-{key}"] = value
         elif key in NUMBER_ARGUMENTS:
             if not _NUMBER.fullmatch(value) or abs(int(value)) > LONG_MAX:

@@ -72,7 +72,7 @@ export const admin = {
   },
   limits: {
     title: "Limits",
-    about: "An empty field means no limit. A lower limit does not remove what exists.",
+    about: "An empty field means no limit. A rate or a size may have a unit, such as 600/min or 10GiB. A lower limit does not remove what exists.",
     names: {
       "max-connections": "Connections",
       "max-channels": "Channels per node",

@@ -1,6 +1,8 @@
 /** The form for the limits of a user or a vhost. */
-import { LIMITS, loadLimits, setLimits, type Scope } from "../../api/limits";
+import { useState } from "preact/hooks";
+import { LIMITS, loadLimits, setLimits, type LimitName, type Scope } from "../../api/limits";
 import { Field } from "../../components/field";
+import { Meaning } from "../../components/meaning";
 import { formValues } from "../../hooks/action";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
@@ -28,20 +30,27 @@ export function LimitsCard({ of, name }: { of: Scope; name: string }) {
         <>
           <p class="hint">{texts.about}</p>
           <div class="columns">
-            {LIMITS[of].map((limit) => (
-              <Field
-                key={limit}
-                name={limit}
-                label={texts.names[limit]}
-                inputMode="numeric"
-                defaultValue={textOf(limits[limit])}
-                error={errors[limit]}
-              />
-            ))}
+            {LIMITS[of].map((limit) => <LimitField key={limit} limit={limit} first={textOf(limits[limit])} error={errors[limit]} />)}
           </div>
         </>
       )}
     </FormCard>
+  );
+}
+
+function LimitField({ limit, first, error }: { limit: LimitName; first: string; error: string | undefined }) {
+  const [text, setText] = useState(first);
+  const hasUnit = limit === "max-publish-rate" || limit === "max-stored-bytes";
+  return (
+    <Field
+      name={limit}
+      label={t.value.admin.limits.names[limit]}
+      inputMode={hasUnit ? "text" : "numeric"}
+      value={text}
+      onInput={(event) => setText(event.currentTarget.value)}
+      hint={hasUnit && <Meaning name={limit} text={text} />}
+      error={error}
+    />
   );
 }
 

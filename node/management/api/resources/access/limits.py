@@ -1,9 +1,12 @@
 """`/api/user-limits` and `/api/vhost-limits`: limits on connections, channels, queues, publish rate and storage."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Annotated, Any
+
+from pydantic import Field, PlainValidator, WithJsonSchema
 
 from node.broker.metadata import changes
+from node.broker.metadata.accounts.limits import normalize_limits
 from node.broker.metadata.records import Limits, Scope
 from node.broker.version import Capability
 from node.management.api.parsing.models import Model, takes
@@ -11,12 +14,21 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
+from node.units import has_unit
 
 ADMIN = Tag.ADMINISTRATOR
 
 
+def _number_or_quantity(value: Any) -> int | str:
+    if type(value) is int or (has_unit(value) and value.lstrip()[:1].isdigit()):
+        return value
+    raise ValueError("an integer")
+
+
 class LimitBody(Model):
-    value: int
+    value: Annotated[int | str, PlainValidator(_number_or_quantity), WithJsonSchema({"type": "integer"})] = (
+        Field(description="A number, or a size or a rate with its unit, such as `10GiB` or `600/min`.")
+    )
 
 
 class UserLimits(Resource, path="user-limits", read_tag=ADMIN):
@@ -79,9 +91,9 @@ class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", write_tag=ADM
         await _set(request, Scope.VHOST, request.vhost, None)
 
 
-async def _set(request: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
+async def _set(request: ApiRequest, scope: Scope, name: str, value: int | str | None) -> None:
     await request.require(Capability.PARAMETERS)
-    limits = {request["limit"]: value}
+    limits = normalize_limits({request["limit"]: value})
     await request.change(
         f"{scope.value} {name!r}: limits {limits}",
         lambda request_id: changes.set_limits(request_id, scope, name, limits),

@@ -11,6 +11,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.version import Capability
+from node.links.quantities import normalize_parameter
 from node.links.spec import Unsupported
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
@@ -140,7 +141,7 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
         raise errors.bad_request(f"{component} is not a parameter: use {ENDPOINT_BY_COMPONENT[component]}")
     if len(component) > NAME_SIZE_MAX:
         raise errors.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
-    value = request.body(ParameterBody).value
+    value = normalize_parameter(component, request.body(ParameterBody).value)
     name = request["name"]
     names, links = (vhost, component, name), LinkChanges(request.view, request.caller)
     try:

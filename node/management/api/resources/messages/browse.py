@@ -16,7 +16,7 @@ from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
-from node.management.api.parsing.models import Count, is_number, takes
+from node.management.api.parsing.models import Count, Size, is_number, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LARGE_MESSAGE_BYTES, Payload, Resource
 from node.management.api.resources.connections import visible_consumers
@@ -51,7 +51,7 @@ CURSOR_GENERATION_SEPARATOR = "_"
 
 class BrowseParams(SearchParams):
     count: Count = COUNT_DEFAULT
-    truncate: Count = Field(PAGE_BYTES_MAX, description="Bytes of each payload to return.")
+    truncate: Size = Field(PAGE_BYTES_MAX, description="Bytes of each payload to return.")
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):

@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, Properties, takes
+from node.management.api.parsing.models import Count, Model, Properties, Size, takes
 from node.management.api.queue_client import FetchedMessage
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
@@ -35,7 +35,7 @@ class GetBody(Model):
     count: Count
     ackmode: Literal["ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false"]
     encoding: Literal["auto", "base64"]
-    truncate: Count | None = None
+    truncate: Size | None = None
 
 
 class PublishBody(Model):

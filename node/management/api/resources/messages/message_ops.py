@@ -17,7 +17,7 @@ from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
 from node.broker.version import Capability
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Flag, takes
+from node.management.api.parsing.models import Count, Flag, Milliseconds, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.arrivals import Arrivals
@@ -50,7 +50,7 @@ class MoveBody(Selection):
 
 
 class RescheduleBody(Selection):
-    delay_ms: Count = 0
+    delay_ms: Milliseconds = 0
     deliver_at_ms: Count = 0
 
 

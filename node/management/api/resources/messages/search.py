@@ -25,7 +25,15 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
-from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode, is_number
+from node.management.api.parsing.models import (
+    CommaStrings,
+    Count,
+    LongCount,
+    Model,
+    Seconds,
+    check_unicode,
+    is_number,
+)
 from node.management.view.node import NodeView
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
@@ -63,8 +71,8 @@ class SearchParams(Model):
     header: str | None = Field(None, description="`name`, or `name=value`.")
     text: str | None = Field(None, description="A substring of the payload.")
     known_as: str | None = Field(None, description="A message id, a correlation id or a trace id.")
-    age_s_min: Count = 0
-    age_s_max: Count | None = None
+    age_s_min: Seconds = 0
+    age_s_max: Seconds | None = None
     position: Count = Field(1, description="The first ready message to include; 1 is the head of the queue.")
     offset: LongCount = Field(0, description="The first offset of a stream to include.")
     since_ms: LongCount = Field(0, description="Only those retained since then, in ms since the epoch.")

@@ -14,7 +14,7 @@ from node.broker.exchanges.topic_trie import split_words
 from node.errors import ResourceError
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, check_unicode, takes
+from node.management.api.parsing.models import Count, Model, Size, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.amqp10 import show_amqp10
@@ -44,7 +44,7 @@ class TapBody(Model):
     count: Count = Field(
         COPIES_DEFAULT, description=f"Messages that a node keeps until the next poll, up to {COPIES_MAX}."
     )
-    truncate: Count = Field(BODY_BYTES_DEFAULT, description=f"Bytes of each payload, up to {BODY_BYTES_MAX}.")
+    truncate: Size = Field(BODY_BYTES_DEFAULT, description=f"Bytes of each payload, up to {BODY_BYTES_MAX}.")
     last: bool = Field(False, description="End the view with this poll. The next one needs a new `id`.")
 
     def query(self, user: str, vhost: str, exchange: str, pattern: str, *, is_topic: bool) -> ReadTap:

@@ -10,7 +10,7 @@ from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed, ResourceError
 from node.management.api import errors
 from node.management.api.internal_client import InProcessConnection, InternalClient
-from node.management.api.parsing.models import Count, Flag, Model, takes
+from node.management.api.parsing.models import Count, Flag, Model, Seconds, takes
 from node.management.api.request import ApiRequest, logged_in
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.get_publish import read_payload
@@ -46,7 +46,7 @@ class MqttPublishBody(Model):
     payload_encoding: Literal["string", "base64"] = "string"
     qos: Count = Field(1, description="0, 1 or 2.")
     retain: Flag = False
-    message_expiry_s: Count | None = None
+    message_expiry_s: Seconds | None = None
 
 
 class MqttPublish(Resource, path="mqtt/publish/{vhost}"):

@@ -14,7 +14,7 @@ from node.broker.queues.mqtt.pages import decode_retained_page, decode_topics
 from node.broker.topics.names import SHARE_PREFIX, has_wildcards, is_valid_filter
 from node.errors import AccessRefused
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.parsing.models import Model, Size, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LARGE_MESSAGE_BYTES, Resource
 from node.management.api.resources.messages.payloads import show_payload
@@ -37,11 +37,11 @@ class RetainedParams(PageParams):
     filter: str = Field(
         "#", description="A topic filter. As in MQTT, `#` leaves out topics that begin with `$`."
     )
-    truncate: Count = Field(TRUNCATE_BYTES_DEFAULT, description="Bytes of each payload to return.")
+    truncate: Size = Field(TRUNCATE_BYTES_DEFAULT, description="Bytes of each payload to return.")
 
 
 class OneParams(Model):
-    truncate: Count | None = Field(None, description="Bytes of the payload to return; by default all.")
+    truncate: Size | None = Field(None, description="Bytes of the payload to return; by default all.")
 
 
 class TreeParams(PageParams):

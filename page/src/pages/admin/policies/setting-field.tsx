@@ -1,8 +1,9 @@
-/** The field for one key of a policy. Large numbers are repeated in a readable unit. */
+/** The field for one key of a policy. A duration, a size or a rate is repeated in words. */
 import { useId, useState } from "preact/hooks";
 import { Field } from "../../../components/field";
+import { Meaning } from "../../../components/meaning";
 import { t } from "../../../i18n";
-import { humanized, type PolicySetting } from "./settings";
+import type { PolicySetting } from "./settings";
 
 interface Props {
   setting: PolicySetting;
@@ -30,7 +31,7 @@ export function SettingField({ setting, prefix = "", value: first, error = "" }:
       </div>
     );
   }
-  const same = humanized(key, value);
+  const hasUnit = ["bytes", "ms", "age", "rate"].includes(kind);
   return (
     <Field
       name={key}
@@ -38,7 +39,7 @@ export function SettingField({ setting, prefix = "", value: first, error = "" }:
       value={value}
       inputMode={kind === "count" ? "numeric" : "text"}
       onInput={(event) => setValue(event.currentTarget.value)}
-      hint={<>{about} {same !== "" && <strong>= {same}</strong>}</>}
+      hint={<>{about} {hasUnit && <Meaning name={key} text={value} />}</>}
       error={error}
     />
   );

@@ -14,7 +14,7 @@ from node.broker.version import Capability
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, check_unicode, takes
+from node.management.api.parsing.models import Model, Seconds, check_unicode, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.messages.tap import PATTERN_WORDS_MAX
@@ -29,7 +29,7 @@ DURATION_S_MAX: Final = 24 * 3600
 class RuleBody(Model):
     exchange: str | None = Field(None, description='By default all. The default exchange is "".')
     routing_key: str = Field("#", description="A pattern, as in a binding to a topic exchange.")
-    seconds: Count = Field(600, description="The rule ends after so long, at most a day.")
+    seconds: Seconds = Field(600, description="The rule ends after so long, at most a day.")
 
 
 class TraceRules(Resource, path="trace/rules", read_tag=Tag.POLICYMAKER):
