@@ -26,6 +26,10 @@ BODY_BYTES_DEFAULT: Final = 4096
 BODY_BYTES_MAX: Final = 256 << 10
 COPIED_BYTES_DEFAULT: Final = 256 << 10
 COPIED_BYTES_MAX: Final = 1 << 20
+"""The copy that reaches the size of its tap is the last."""
+SHARED_BYTES: Final = 3 << 20
+"""A tap gets more than the default size only while all together stay below this."""
+COPY_OVERHEAD_BYTES: Final = 350
 
 TruncatedMessage = tuple[Record, int]
 """A message with the beginning of its body, and the size of the whole body."""
@@ -38,11 +42,6 @@ class TapRoom(NamedTuple):
 
     copies: int = COPIES_DEFAULT
     body_bytes: int = BODY_BYTES_DEFAULT
-
-    @property
-    def size_bytes(self) -> int:
-        """The copy that reaches this size is the last."""
-        return min(max(self.copies * self.body_bytes, COPIED_BYTES_DEFAULT), COPIED_BYTES_MAX)
 
 
 class Copy(NamedTuple):
@@ -74,14 +73,16 @@ class TapReadResult(NamedTuple):
 
 
 class _Tap(Timer):
-    __slots__ = ("copies", "free_bytes", "room", "skipped", "target")
+    __slots__ = ("copies", "free_bytes", "room", "size_bytes", "skipped", "target")
 
-    def __init__(self, target: Target, room: TapRoom, end: Callable[[], object]) -> None:
+    def __init__(self, target: Target, room: TapRoom, size_bytes: int, end: Callable[[], object]) -> None:
         super().__init__(end)
         self.target = target
         self.copies: list[Copy] = []
-        self.room = room
-        self.free_bytes = room.size_bytes
+        self.room = room._replace(
+            body_bytes=min(room.body_bytes, size_bytes * BODY_BYTES_MAX // COPIED_BYTES_MAX)
+        )
+        self.free_bytes = self.size_bytes = size_bytes
         self.skipped = 0
 
     def add(self, at_ms: int, count: int, read: MessageReader) -> None:
@@ -91,7 +92,7 @@ class _Tap(Timer):
         for record, body_bytes in islice(read(self.room.body_bytes), self.room.copies - len(self.copies)):
             self.copies.append(Copy(at_ms, record, body_bytes))
             self.skipped -= 1
-            self.free_bytes -= len(record.header) + len(record.body)
+            self.free_bytes -= COPY_OVERHEAD_BYTES + len(record.header) + len(record.body)
             if self.free_bytes <= 0:
                 return
 
@@ -127,11 +128,15 @@ class Taps:
             self._ended.append((key, now_ms))
         elif not any(each == key and now_ms - at_ms < LEASE_MS for each, at_ms in self._ended):
             self._check_limits(user)
-            tap = self.open[key] = _Tap(target, room, partial(self.open.pop, key))
+            tap = self.open[key] = _Tap(target, room, self._grant_bytes(room), partial(self.open.pop, key))
             self._timers.after(LEASE_MS, tap)
         if old is None or old.target[:3] != target[:3]:
             return TapReadResult([], 0, is_new=True)
         return TapReadResult(old.copies, old.skipped, is_new=False)
+
+    def _grant_bytes(self, room: TapRoom) -> int:
+        left_bytes = SHARED_BYTES - sum([tap.size_bytes for tap in self.open.values()])
+        return max(min(room.copies * room.body_bytes, COPIED_BYTES_MAX, left_bytes), COPIED_BYTES_DEFAULT)
 
     def _check_limits(self, user: str) -> None:
         advice = f"close one, and try again in {LEASE_MS // 1000} s"

@@ -107,6 +107,15 @@ def test_a_caller_may_ask_for_more_room_up_to_the_limits(api: ApiDriver) -> None
     assert (list(map(len, column(answer))), answer.json["skipped"]) == ([100_000] * 11, 2)
 
 
+def test_views_share_the_larger_room(api: ApiDriver) -> None:
+    room = {"count": 1000, "truncate": 100_000}
+    for tap in "abcd":
+        poll(api, id=tap, **room)
+    api.connect().publish("k", *[b"x" * 100_000] * 13, exchange="shop")
+    sizes = [list(map(len, column(poll(api, id=tap, **room)))) for tap in "abcd"]
+    assert sizes == [[100_000] * 11] * 3 + [[64 << 10] * 4]
+
+
 def test_last_poll_gets_the_rest_and_ends_the_view(api: ApiDriver) -> None:
     poll(api)
     api.connect().publish("k", b"rest", exchange="shop")
