@@ -86,7 +86,7 @@ def _facts(status: Item, site: Item) -> list[str]:
         lines.append(
             f"All queues go on if {format_count(spare, 'more node')} {'fails' if spare == 1 else 'fail'}."
         )
-    elif spare == 0 and len(status["members"]) > 1:
+    elif spare == 0 and status["is_ready"] and len(status["members"]) > 1:
         lines.append("The failure of one more node can stop queues.")
     return lines + [f"{describe_move(move)}." for move in status.get("moves", ())]
 
@@ -100,7 +100,7 @@ def _queues(status: Item) -> list[str]:
     """Those out of reach come first."""
     queues, total = status["queues"], status["queue_count"]
     if not queues:
-        return ["There are no queues."]
+        return ["There are no queues."] if status["is_ready"] else []  # it may not know them yet
     shown = sorted(queues, key=lambda queue: (queue["ready"] is not None, -(queue["ready"] or 0)))[
         :QUEUES_SHOWN_MAX
     ]

@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
+from node.cli.main import main
 from node.cli.output import wrap
 from node.cli.queue_summary import summarize_queue
 from node.cli.status_summary import summarize_status
-from tests.cli.http_peer import Peer, peer
+from tests.cli.http_peer import NOT_FOUND, Peer, peer
 from tests.cli.terminal import run_in_terminal
 from tests.management.api.client import ApiDriver
 
@@ -68,6 +69,22 @@ def test_status_lists_the_queues_out_of_reach_and_then_the_longest() -> None:
         "q28",
     ]
     assert "the longest of the first 30 of 5,000 queues" in summary
+
+
+def test_node_that_waits_for_its_cluster_claims_nothing_about_it() -> None:
+    summary = summarize_status(
+        STATUS | {"is_ready": False, "failures_tolerated": 0, "members": STATUS["members"] * 2}
+    )
+    assert "queues" not in summary
+
+
+def test_older_node_is_not_said_to_lack_the_sampled_queue(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str]
+) -> None:
+    peer.responses += [NOT_FOUND, (200, "{}"), NOT_FOUND, NOT_FOUND]
+    assert [main(["queues", "keys", "jobs", "--by", "type"]) for _ in range(2)] == [1, 1]
+    older, missing = capsys.readouterr().err.splitlines()
+    assert "cannot take samples" in older and "there is no queue 'jobs'" in missing
 
 
 def test_a_command_is_never_broken() -> None:

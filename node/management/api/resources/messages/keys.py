@@ -27,7 +27,7 @@ from node.management.stats.shard_queries import ShardQuery
 from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
-SAMPLE_ADVICE: Final = "sample its messages with `warren queues keys --by header:NAME`"
+SAMPLE_ADVICE: Final = "for a sample of its messages, give `warren queues keys` the option --by header:NAME"
 
 
 class KeysParams(Model):
