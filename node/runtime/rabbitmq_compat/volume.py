@@ -4,13 +4,13 @@ Data that exist always stay where they are. RabbitMQ's files are neither read no
 """
 
 import os
-import re
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from node.runtime.rabbitmq_compat.sources import DATA_VARIABLES
 from node.storage.data_directory import StartupError, has_data
+from node.system.mounts import read_mounts
 
 FOLDER = "warren"
 RABBITMQ_HOME = "var/lib/rabbitmq"
@@ -77,13 +77,7 @@ def _make(data: Path, root: Path) -> None:
 
 def _writable_mounts(root: Path) -> Sequence[Path]:
     """Asks the kernel, because device numbers do not show a bind mount inside another one of the same disk."""
-    try:
-        table = (root / "proc/self/mountinfo").read_text(errors="surrogateescape")
-    except OSError:
-        return []
-    rows = [line.split(" ") for line in table.splitlines()]
-    points = [row[4] for row in rows if "rw" in row[5].split(",")]
-    paths = [root / re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), point)[1:] for point in points]
+    paths = [each.point for each in read_mounts(root) if each.is_writable]
     return [path for path in paths if not os.path.isfile(path)]  # this raises no PermissionError
 
 
