@@ -410,6 +410,7 @@ class Node:
             links=self._links.manager,
             amqp_options=amqp_options(config),
             trusts_loopback=config.trust_loopback,
+            config=lambda: self._config,
         )
         serve_queries(managed, self._memory_holders)
         self._http_server = AdminServer(

@@ -14,6 +14,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     },
     "see what is going on": {
         "node.cli.status:add_status": ("status",),
+        "node.cli.commands.doctor:add_doctor": ("doctor",),
         "node.cli.commands.top:add_top": ("top",),
         "node.cli.commands.connections:add_connections": ("connections", "channels", "consumers"),
         "node.cli.commands.logs:add_logs": ("logs",),

@@ -16,6 +16,7 @@ from node.broker.metadata.accounts.permissions import vhost_access_error
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Behaviour
+from node.config.settings import Config
 from node.connection.lifecycle import Login
 from node.limits import REQUEST_TIMEOUT_MS
 from node.links.manager import LinkManager
@@ -83,6 +84,7 @@ class ManagedNode:
         key_style: the setting `binding_key_style`.
         amqp_options: their bounds of frames and messages hold for the API too.
         trusts_loopback: the setting `trust_loopback`.
+        config: the settings in force.
     """
 
     view: NodeView
@@ -99,6 +101,7 @@ class ManagedNode:
     links: LinkManager | None = None
     amqp_options: AmqpOptions = field(default_factory=AmqpOptions)
     trusts_loopback: bool = True
+    config: Callable[[], Config] = Config
 
 
 @dataclass(slots=True, frozen=True)

@@ -1,0 +1,85 @@
+"""`warren doctor`: checks a running cluster against the production checklist."""
+
+import argparse
+import shutil
+import sys
+import textwrap
+from collections import defaultdict
+
+from node.cli.api_client import ApiClient
+from node.cli.arguments import Commands, add_command, add_json
+from node.cli.http_client import NotFound, RequestError
+from node.cli.output import Item, format_count, print_line, printable, show_json
+
+WIDTH_MAX = 110
+
+
+def add_doctor(commands: Commands) -> None:
+    parser = add_command(commands, "doctor", _doctor, "check the cluster against the production checklist")
+    parser.description = f"{parser.description}\nIt changes nothing, and exits with 1 if it finds something."
+    add_json(parser)
+
+
+def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
+    report = get_from_new_node(api, "doctor")
+    if options.json:
+        show_json(report)
+    else:
+        _print_report(report)
+    if report["findings"]:
+        count = format_count(len(report["findings"]), "finding")
+        raise RequestError(f"{count}; docs/operations/production.md explains each item")
+
+
+def get_from_new_node(api: ApiClient, *path: str) -> Item:
+    """For a resource that release 1.1.0 and a standby lack."""
+    try:
+        answer: Item = api.get(*path)
+    except NotFound:
+        raise RequestError(
+            f"the node at {api.target.where} runs an older release or is a standby, so nothing was read: "
+            "give the URL of an upgraded node of the primary"
+        ) from None
+    return answer
+
+
+def _print_report(report: Item) -> None:
+    _print_findings(report["findings"])
+    if not report["findings"]:
+        print_line("Nothing was found" + " in what could be checked" * bool(report["unchecked"]) + ".")
+        print_line("")
+    items_by_reason = defaultdict(list)
+    for each in report["unchecked"]:
+        items_by_reason[each["reason"]].append(each["item"])
+    for reason, items in items_by_reason.items():
+        _print_wrapped(f"Not fully checked ({reason}): {', '.join(items)}")
+    if report["passed"]:
+        _print_wrapped(f"Passed: {', '.join(report['passed'])}")
+    print_line("No node can know these, so check them yourself:")
+    for each in report["unknown"]:
+        _print_wrapped(f"{each['item']}: {each['text']}", indent="  ")
+
+
+def _print_findings(findings: list[Item]) -> None:
+    """Several findings can end by the same commands, which are printed once."""
+    item_by_commands: dict[tuple[str, ...], str] = {}
+    for each in findings:
+        _print_wrapped(f"{each['item']}: {each['problem']}")
+        _print_wrapped(each["remedy"], indent="  ")
+        commands = tuple(each["commands"])
+        if commands and commands in item_by_commands:
+            print_line(f"    (the commands under {item_by_commands[commands]} do this too)")
+        else:
+            item_by_commands[commands] = each["item"]
+            for command in commands:
+                print_line(f"    {command}")
+        print_line("")
+
+
+def _print_wrapped(text: str, indent: str = "") -> None:
+    """A pipe gets one line."""
+    width = min(shutil.get_terminal_size().columns, WIDTH_MAX) if sys.stdout.isatty() else sys.maxsize
+    lines = textwrap.wrap(
+        printable(text), width, initial_indent=indent, subsequent_indent="  ", break_on_hyphens=False
+    )
+    print("\n".join(lines), flush=True)

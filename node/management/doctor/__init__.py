@@ -1,0 +1,1 @@
+"""Checks a running cluster against the production checklist; see checklist.py."""
