@@ -16,6 +16,7 @@ from node.management.api.resources.messages.trace.queries import (
     answer_losses,
 )
 from node.management.audit_search import AuditPages, answer_pages
+from node.management.bundle.files import Internals, answer_internals
 from node.management.doctor.process_facts import Checkup, answer_checkup
 from node.management.links import LinksBehind, ListLinks, answer_links_behind
 from node.management.memory_holders import MemoryHolders, MemoryUse
@@ -38,6 +39,7 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(ReadTap, partial(answer_tap, view.node_name, actions))
     queries.serve(StreamClients, partial(answer_stream_clients, managed.stats.local))
     queries.serve(Checkup, partial(answer_checkup, managed))
+    queries.serve(Internals, partial(answer_internals, managed))
     queries.serve(Scrape, ScrapeHandlers(managed.status, managed).answer)
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())

@@ -19,6 +19,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "node.cli.commands.connections:add_connections": ("connections", "channels", "consumers"),
         "node.cli.commands.logs:add_logs": ("logs",),
         "node.cli.commands.audit:add_audit": ("audit",),
+        "node.cli.commands.debug_bundle:add_debug_bundle": ("debug-bundle",),
         "node.cli.commands.bench:add_bench": ("bench",),
     },
     "manage queues and routing": {
