@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 import node
-from node.auth.oauth import key_sources
+from node.auth.oauth import provider_client
 from node.auth.remote import backend
 from node.cli.http_client import Request, Target, send_request
 from node.links.uri import parse_uri
@@ -28,7 +28,7 @@ from node.system.tls_client import verifying_context, without_system_cas
 
 NAME = "server.test"
 CLIENTS: dict[str, Callable[[Path], ssl.SSLContext]] = {
-    "OAuth": key_sources.client_tls_context,
+    "OAuth": provider_client.client_tls_context,
     "LDAP and HTTP": lambda ca: backend.client_tls_context("ldap", ca=ca, certificate=None, key=None),
     "links": lambda ca: client_tls(parse_uri(f"amqps://{NAME}?cacertfile={ca}")).context,
     "the system's CAs": lambda _ca: verifying_context(),

@@ -12,8 +12,9 @@ from jwt.utils import base64url_decode
 
 from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import KeyRing
-from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile, discovery_url
+from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile
 from node.auth.oauth.keys import ALGORITHMS, Key, KeysError
+from node.auth.oauth.provider_client import discovery_url
 from node.config.settings import Config, ConfigError
 from node.session.access.token_scopes import Identity, TryLater, read_scopes
 

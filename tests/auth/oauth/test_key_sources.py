@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from node.auth.oauth.key_ring import KeyRing
-from node.auth.oauth.key_sources import Issuer, KeyFile, discovery_url
+from node.auth.oauth.key_sources import Issuer, KeyFile
 from node.auth.oauth.keys import Key, KeysError, read_keys
+from node.auth.oauth.provider_client import discovery_url
 from node.net.tls.ca import CertificateAuthority
 from node.session.access.token_scopes import Identity
 from tests.auth.oauth.server import Answers
