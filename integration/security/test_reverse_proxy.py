@@ -3,11 +3,8 @@
 import contextlib
 import http.client
 import json
-import re
-import shutil
 import socket
 import ssl
-import subprocess
 from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -16,18 +13,16 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
+from integration.harness import HOST, Cluster, Node, wait_for
+from integration.helpers.nginx import NAME, ONE_NODE, needs_nginx, nginx
 from node.net.tls.ca import CertificateAuthority
 
-PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
-NAME = "broker.example.com"
-NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 BARE = "server { listen 80; location / { proxy_pass http://127.0.0.1:15672; } }"
 BARE_SINCE_1_29_7 = BARE.replace(
     "proxy_pass", 'proxy_http_version 1.1; proxy_set_header Connection ""; proxy_pass'
 )
 
-pytestmark = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
+pytestmark = needs_nginx
 
 
 @dataclass
@@ -70,37 +65,21 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 
 
 @contextlib.contextmanager
-def nginx(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
-    """Run a `server` block. Only its ports and the files of its certificate are replaced."""
-    lock, port = claim_ports(1)
-    ca = CertificateAuthority(folder)
-    certificate, key = ca.make("proxy", [NAME])
-    server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server).replace(":15672", f":{node.http}")
-    server = server.replace("/etc/ssl/broker.pem", str(certificate)).replace("/etc/ssl/broker.key", str(key))
-    paths = [f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
-    (folder / "nginx.conf").write_text(
-        f"daemon off; master_process off; pid {folder}/pid; error_log stderr; events {{}}\n"
-        f"http {{ access_log off; {' '.join(paths)}\n{server}\n}}"
-    )
-    with lock, subprocess.Popen([str(NGINX), "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
-        try:
-            wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
-            assert process.poll() is None
-            yield Proxy(port, ssl.create_default_context(cafile=ca.file) if "ssl" in server else None)
-        finally:
-            process.terminate()
+def proxied(server: str, node: Node, folder: Path) -> Iterator[Proxy]:
+    with nginx(server, [node], folder) as port:
+        ca_file = CertificateAuthority(folder).file
+        yield Proxy(port, ssl.create_default_context(cafile=ca_file) if "ssl" in server else None)
 
 
 @pytest.fixture(scope="module")
 def documented(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
-    (server,) = re.findall(r"```nginx\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    with nginx(server, node, tmp_path_factory.mktemp("documented")) as proxy:
+    with proxied(ONE_NODE, node, tmp_path_factory.mktemp("documented")) as proxy:
         yield proxy
 
 
 @pytest.fixture(scope="module")
 def bare(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proxy]:
-    with nginx(BARE, node, tmp_path_factory.mktemp("bare")) as proxy:
+    with proxied(BARE, node, tmp_path_factory.mktemp("bare")) as proxy:
         yield proxy
 
 
@@ -146,7 +125,7 @@ def test_documented_proxy_passes_large_bodies_and_streams(documented: Proxy) -> 
 def test_only_the_setting_closes_a_node_behind_a_proxy_without_signs(tmp_path: Path) -> None:
     with (
         Cluster(tmp_path / "node", nodes=1) as cluster,
-        nginx(BARE_SINCE_1_29_7, cluster["n1"], tmp_path) as proxy,
+        proxied(BARE_SINCE_1_29_7, cluster["n1"], tmp_path) as proxy,
     ):
         one = cluster["n1"]
         one.api("PUT", "users/anna", {"password": "anna", "tags": "administrator"})

@@ -1,0 +1,46 @@
+"""A real nginx, and the configurations that docs/operations/reverse-proxy.md gives it."""
+
+import contextlib
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+import pytest
+
+from integration.harness import HOST, Node, claim_ports, wait_for
+from node.net.tls.ca import CertificateAuthority
+
+PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
+ONE_NODE, WITH_PREFIX = re.findall(r"```nginx\n(.*?)```", PAGE.read_text(), re.DOTALL)
+NAME = "broker.example.com"
+NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
+
+needs_nginx = pytest.mark.skipif(NGINX is None, reason="nginx is not installed")
+
+
+@contextlib.contextmanager
+def nginx(server: str, nodes: Sequence[Node], folder: Path) -> Iterator[int]:
+    """Run a `server` block, and yield its port. Only its addresses and the files of its certificate are replaced.
+
+    The certificate is of the CA in `folder`.
+    """
+    lock, port = claim_ports(1)
+    certificate, key = CertificateAuthority(folder).make("proxy", [NAME])
+    addresses = (f"{HOST}:{node.http}" for node in nodes)
+    server = re.sub(r"[\d.]+:15672", lambda _: next(addresses), server)
+    server = re.sub(r"listen \d+", f"listen {HOST}:{port}", server)
+    server = server.replace("/etc/ssl/broker.pem", str(certificate)).replace("/etc/ssl/broker.key", str(key))
+    paths = [f"{kind}_temp_path {folder};" for kind in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")]
+    (folder / "nginx.conf").write_text(
+        f"daemon off; master_process off; pid {folder}/pid; error_log stderr; events {{}}\n"
+        f"http {{ access_log off; {' '.join(paths)}\n{server}\n}}"
+    )
+    with lock, subprocess.Popen([str(NGINX), "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
+        try:
+            wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
+            assert process.poll() is None
+            yield port
+        finally:
+            process.terminate()
