@@ -24,6 +24,7 @@ from cluster.transport.seeds import Seeds
 from cluster.types import METADATA_GROUP
 from node import __version__
 from node.auth.authenticator import Authenticator
+from node.auth.oauth.setup import make_sign_on
 from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
@@ -414,7 +415,8 @@ class Node:
         )
         serve_queries(managed, self._memory_holders)
         self._http_server = AdminServer(
-            build(self._status, managed, trusts_loopback=config.trust_loopback), self._driver.rouse
+            build(self._status, managed, trusts_loopback=config.trust_loopback, sign_on=make_sign_on(config)),
+            self._driver.rouse,
         )
         self._metrics_server = AdminServer(
             build_metrics_app(self._status, managed, is_per_object=config.metrics_per_object),

@@ -17,6 +17,9 @@ REBINDING_PSEUDO_ADDRESS: Final = "this machine, by a name of the Internet"
 """Replaces the address of a loopback request with a domain in `Host`, which may be DNS rebinding."""
 PROXY_PSEUDO_ADDRESS: Final = "a proxy on this machine"
 """Replaces the address of a request that a local proxy has forwarded."""
+PASSWORDS_OFF_TEXT: Final = (
+    "passwords are switched off for HTTP: give a token in place of the password, or see http_password_users"
+)
 FORM_TYPES: Final = frozenset({"application/x-www-form-urlencoded", "multipart/form-data", "text/plain"})
 """Content types that a page may POST cross-site without a CORS preflight."""
 HOSTS_FILE: Final = Path("/etc/hosts")

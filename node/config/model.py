@@ -37,6 +37,7 @@ from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.primary_urls import PrimaryAccount, credentials_in, parse_primary_urls
 from node.config.quantities import BytesPerSecondField, MillisecondsField, SecondsField, SizeField
+from node.config.sign_on import check_provider_url, check_redirect_path
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
 ENV_PREFIX = "WARREN_"
@@ -330,6 +331,12 @@ class Config(BaseModel):
     stored_user_login: bool = Field(
         True, description="the users of the cluster may log in; false: only clients with a token may"
     )
+    http_password_login: bool = Field(
+        True, description="the HTTP API and the management UI take passwords; false: only tokens"
+    )
+    http_password_users: NamesField = Field(
+        (), description="users who may use their password over HTTP although http_password_login is false"
+    )
     amqp_password_login: bool = Field(
         True, description="AMQP clients may log in with a password or token; false: they need a certificate"
     )
@@ -391,6 +398,11 @@ class Config(BaseModel):
     oauth_verify_audience: bool = Field(
         True, description="refuse tokens whose claim aud does not name oauth_resource_server_id"
     )
+    oauth_token_issuers: NamesField = Field(
+        (),
+        description="values that the claim iss may have, or * for any; empty: any, but with sso_client_id only "
+        "oauth_issuer and sso_issuer",
+    )
     oauth_leeway_s: SecondsField = Field(
         60,
         ge=0,
@@ -409,6 +421,37 @@ class Config(BaseModel):
     oauth_resource_server_type: str = Field(
         "",
         description="type of the entries for this cluster in the claim authorization_details; empty: none count",
+    )
+
+    sso_client_id: str = Field(
+        "", description="client id of the management UI at the OpenID provider; empty: no single sign-on"
+    )
+    sso_client_secret: str = Field(
+        "", repr=False, description="secret of that client, if it has one; it never reaches the browser"
+    )
+    sso_scopes: str = Field(
+        "openid profile", description="scopes that the management UI asks for, separated by spaces"
+    )
+    sso_issuer: str = Field(
+        "", description="URL of the provider at which people sign in; empty: oauth_issuer"
+    )
+    sso_discovery_url: str = Field(
+        "", description="URL of its discovery document; empty: oauth_discovery_path below the issuer"
+    )
+    sso_logout_url: str = Field(
+        "", description="URL that ends the session at the provider; empty: its end_session_endpoint"
+    )
+    sso_authorization_params: TableField = Field(
+        {}, description='further parameters for the login, as a table or in JSON: {"audience": "rabbitmq"}'
+    )
+    sso_token_params: TableField = Field({}, description="further parameters for each request for tokens")
+    sso_redirect_path: str = Field(
+        "", description="path below the management UI to which the provider returns; empty: the UI itself"
+    )
+    sso_password_form: bool = Field(
+        True,
+        description="the management UI also offers its form for passwords; false only hides it: see "
+        "http_password_login",
     )
 
     auth_backends: AuthBackendsField = Field(
@@ -736,6 +779,16 @@ class Config(BaseModel):
     def _check_http_url(cls, value: str) -> str:
         return value and check_url(value, "https", "http")
 
+    @field_validator("sso_issuer", "sso_discovery_url", "sso_logout_url")
+    @classmethod
+    def _check_provider_url(cls, value: str) -> str:
+        return value and check_provider_url(value)
+
+    @field_validator("sso_redirect_path")
+    @classmethod
+    def _check_redirect_path(cls, value: str) -> str:
+        return check_redirect_path(value)
+
     @field_validator("ldap_servers")
     @classmethod
     def _check_ldap_urls(cls, value: tuple[str, ...]) -> tuple[str, ...]:
@@ -768,6 +821,7 @@ class Config(BaseModel):
             raise ValueError("election_timeout_ms: must be at least 3 times raft_heartbeat_ms")
         self._check_tls()
         self._check_oauth()
+        self._check_sign_on()
         self._check_backends()
         self._check_standby()
         if (len(self.peers) > 1 or self.seeds) and not self.cluster_secret:
@@ -810,6 +864,14 @@ class Config(BaseModel):
         for name in ("oauth_keys_url", "oauth_issuer"):
             if getattr(self, name) and not getattr(self, name).startswith("https://"):
                 raise ValueError(f"{name}: must begin with https://")
+
+    def _check_sign_on(self) -> None:
+        if self.sso_client_id and not self.oauth_resource_server_id:
+            raise ValueError("sso_client_id: needs oauth_resource_server_id and oauth_issuer")
+        if self.sso_client_id and not self.sign_on_issuer:
+            raise ValueError("sso_client_id: needs the URL of the provider, in oauth_issuer or sso_issuer")
+        if not self.http_password_login and not self.oauth_resource_server_id:
+            raise ValueError("http_password_login: false leaves only tokens, so set oauth_resource_server_id")
 
     def _check_backends(self) -> None:
         used = {name for step in self.auth_backends for name in step}
@@ -858,6 +920,15 @@ class Config(BaseModel):
         """Only if `standby_of` is set."""
         user, password = credentials_in(self.standby_of)
         return PrimaryAccount(user, password or self.standby_password)
+
+    @property
+    def scope_prefix(self) -> str:
+        prefix = self.oauth_scope_prefix
+        return f"{self.oauth_resource_server_id}." if prefix is None else prefix
+
+    @property
+    def sign_on_issuer(self) -> str:
+        return self.sso_issuer or self.oauth_issuer
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ _TITLES = {
     "standby_of": "Standby",
     "default_user": "Users and definitions",
     "oauth_resource_server_id": "OAuth 2",
+    "sso_client_id": "Single sign-on",
     "auth_backends": "LDAP and HTTP backends",
     "anonymous_user": "AMQP clients",
     "mqtt_anonymous_user": "MQTT clients",

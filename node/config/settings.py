@@ -44,6 +44,7 @@ SECRETS = (
     "default_password",
     "mqtt_anonymous_password",
     "stomp_anonymous_password",
+    "sso_client_secret",
     "ldap_lookup_password",
     "ldap_query_password",
     "standby_password",
@@ -82,7 +83,7 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     _reject_unknown(file, from_file)
     former: _FormerSecretValues = {}
     config = _build(file, from_file, flags, former)
-    notes = [*_notes_on_values(file, from_file, flags), *_notes_on_variables()]
+    notes = [*_notes_on_values(file, from_file, flags), *_notes_on_variables(), *_notes_on_sign_on(config)]
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
         # The store could never have so much free space, and publishers would wait for ever.
         config = config.model_copy(update={"disk_free_bytes_min": config.store_size_bytes_max // 2})
@@ -201,6 +202,18 @@ def _notes_on_variables() -> Iterator[str]:
         yield (
             f"{variable} is no setting, and has no effect: a port is part of an address, such "
             f"as {_variable_name('amqp')}"
+        )
+
+
+def _notes_on_sign_on(config: Config) -> Iterator[str]:
+    given = config.model_fields_set
+    if not config.sso_client_id:
+        if names := sorted(name for name in given if name.startswith("sso_") and getattr(config, name)):
+            yield f"single sign-on is off without sso_client_id, so these have no effect: {', '.join(names)}"
+    elif "oauth_user_claims" not in given:
+        yield (
+            "the audit trail names those who sign in by the claim sub, which is often an opaque id: "
+            "set oauth_user_claims to a claim with their name, such as preferred_username"
         )
 
 

@@ -21,6 +21,7 @@ from cluster.transport.hello import LocalIdentity
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Answers, Seeds
 from cluster.types import METADATA_GROUP
+from node.auth.oauth.setup import make_sign_on
 from node.broker.version import NEWEST
 from node.config.addresses import Address
 from node.config.settings import Config
@@ -136,7 +137,12 @@ class Bootstrap:
             StartupError, StoreError, TransportError
         """
         self._standby, api = standby, standby.api.answer if standby is not None else None
-        admin = AdminServer(build(status, trusts_loopback=self._config.trust_loopback, standby_api=api))
+        config = self._config
+        admin = AdminServer(
+            build(
+                status, trusts_loopback=config.trust_loopback, standby_api=api, sign_on=make_sign_on(config)
+            )
+        )
         await admin.start(
             [each.dup() for each in http], [each.dup() for each in https], self._tls.wrap_for_http
         )

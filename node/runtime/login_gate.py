@@ -8,10 +8,11 @@ from cluster.multiraft.host import Host
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.client_address import is_loopback
+from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.local_login import LocalLogin
 from node.config.settings import Config
 from node.runtime.discovery import pause
-from node.session.access.token_scopes import Identity, TryLater
+from node.session.access.token_scopes import Identity, TryLater, is_token
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 
 CATCHING_UP = TryLater("this node does not know the users of its cluster yet")
@@ -44,10 +45,13 @@ class LoginGate:
         return self.has_synced_users
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
+        """For HTTP."""
         if not self.has_synced_users:
             return CATCHING_UP
         if self._local and (identity := self._local.identify(user, password, address)):
             return identity
+        if is_password_refused(self._config, user, password):
+            return PASSWORDS_OFF_TEXT
         return self._admit(await self._authenticator.identify(user, password, address), address)
 
     def answer(
@@ -72,6 +76,11 @@ class LoginGate:
 
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:
         return admit(self._config, answer, address, is_alone=self._host.roster.is_one_node)
+
+
+def is_password_refused(config: Config, user: str, password: str) -> bool:
+    """For HTTP. The password is not checked, so the answer never shows whether it was right."""
+    return not (config.http_password_login or user in config.http_password_users or is_token(password))
 
 
 def admit(config: Config, answer: Identity | str, address: str, *, is_alone: bool) -> Identity | str:

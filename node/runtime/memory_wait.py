@@ -2,6 +2,7 @@
 
 import asyncio
 
+from node.auth.oauth.setup import make_sign_on
 from node.config.settings import Config
 from node.management.http.server import AdminServer, build
 from node.runtime.bootstrap_status import BootstrapStatus
@@ -17,7 +18,7 @@ async def wait_for_memory(
     """False: the node was stopped."""
     if not recovery.reason_to_wait():
         return True
-    admin = AdminServer(build(status, trusts_loopback=config.trust_loopback))
+    admin = AdminServer(build(status, trusts_loopback=config.trust_loopback, sign_on=make_sign_on(config)))
     http, https = ([each.dup() for each in sockets] for sockets in (resources.http, resources.https))
     await admin.start(http, https, resources.tls.wrap_for_http)
     try:

@@ -119,6 +119,21 @@ def test_lists_and_tables_of_settings_are_written_as_the_node_reads_them() -> No
     assert installed.variable("WARREN_OAUTH_VERIFY_AUDIENCE") == ["false"]
 
 
+def test_client_secret_for_single_sign_on_comes_from_a_secret() -> None:
+    installed = install_with(oauth={"existingSecret": "sso"}, settings={"sso_client_id": "ui"})
+    (variable,) = [
+        each for each in installed.pod["containers"][0]["env"] if each["name"] == "WARREN_SSO_CLIENT_SECRET"
+    ]
+    assert variable["valueFrom"] == {"secretKeyRef": {"name": "sso", "key": "client-secret"}}
+
+
+def test_jobs_do_not_lose_their_password_unnoticed() -> None:
+    off = ("template", "shop", str(CHART), "--set", "settings.http_password_login=false")
+    assert "settings.http_password_users" in refusal(*off)
+    installed = install_with(settings={"http_password_login": False, "http_password_users": ["admin"]})
+    assert installed.variable("WARREN_HTTP_PASSWORD_USERS") == ["admin"]
+
+
 def test_release_without_volumes_leaves_nothing(server: ApiServer) -> None:
     assert "confirmed messages may be lost" in helm(
         *release(server, "install", "--set=persistence.enabled=false")

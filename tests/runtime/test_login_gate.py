@@ -1,14 +1,19 @@
 """Settings that refuse a login although its password is right."""
 
 import asyncio
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from node.auth.authenticator import Authenticator
+from node.auth.http_login import PASSWORDS_OFF_TEXT
+from node.auth.oauth.setup import make_token_verifier
 from node.config.settings import load
 from node.runtime.login_gate import STORED_USERS_OFF_TEXT, LoginGate
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
+from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.node.parts import host_of
 from tests.node.single_node import SingleNode
 
@@ -37,3 +42,22 @@ def test_http_and_the_ports_for_clients_get_the_same_answer(
         assert answers == [expected] * 3
 
     asyncio.run(run())
+
+
+def test_passwords_can_be_switched_off_for_http_alone(tmp_path: Path) -> None:
+    signer = Signer()
+    tokens = {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": str(signer.write(tmp_path / "keys"))}
+
+    async def run(**settings: str) -> list[object]:
+        core, config = SingleNode().core, load(None, tokens | {"http_password_login": "false"} | settings)
+        with closing(Authenticator(lambda: core.metadata, make_token_verifier(config))) as authenticator:
+            gate = LoginGate(config, host_of(core), authenticator)
+            answers: list[object] = [await gate.identify("guest", "guest", "127.0.0.1")]
+            gate.answer(
+                CheckLogin(1, "PLAIN", "guest", "guest", "127.0.0.1"), lambda _, each: answers.append(each)
+            )
+            assert isinstance(await gate.identify("anna", signer.token(), "127.0.0.1"), Identity)
+            return answers
+
+    assert asyncio.run(run()) == [PASSWORDS_OFF_TEXT, Identity("guest")]
+    assert asyncio.run(run(http_password_users="guest")) == [Identity("guest")] * 2

@@ -85,6 +85,9 @@ definitions:
 # `settings`, for example {oauth_keys_file: /oauth/keys.json}. It is not needed if they get the keys from oauth_keys_url.
 oauth:
   existingConfigMap: ""
+  # A Secret with the client secret for single sign-on, and its key. The other options, such as sso_client_id, are `settings`.
+  existingSecret: ""
+  existingSecretKey: client-secret
 
 # Ports for MQTT. Its other options, such as web_mqtt_origins, are `settings`.
 mqtt:

@@ -24,6 +24,7 @@ class ResourceServer:
 
     id: str
     scope_prefix: str
+    issuers: frozenset[str] = frozenset()
     type: str = ""
     verify_audience: bool = True
     user_claims: tuple[str, ...] = USER_CLAIMS
@@ -34,6 +35,11 @@ class ResourceServer:
         """Whether the token is meant for this cluster."""
         audience = claims.get("aud")
         return not self.verify_audience or audience == self.id or self.id in _strings(audience)
+
+    def is_issuer(self, claims: Mapping[str, Any]) -> bool:
+        """Whether the token comes from one of `issuers`, if there are any."""
+        issuer = claims.get("iss")
+        return not self.issuers or (isinstance(issuer, str) and issuer.rstrip("/") in self.issuers)
 
     def user(self, claims: Mapping[str, Any]) -> str:
         """The name of the user; "" if the token has none."""

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from node.config.settings import Config
 
 if TYPE_CHECKING:
+    from node.auth.oauth.sign_on import SignOn
     from node.auth.oauth.tokens import TokenVerifier
 
 
@@ -15,3 +16,12 @@ def make_token_verifier(config: Config) -> "TokenVerifier | None":
     from node.auth.oauth.tokens import configured_verifier  # noqa: PLC0415
 
     return configured_verifier(config)
+
+
+def make_sign_on(config: Config) -> "SignOn | None":
+    """None: single sign-on is not configured."""
+    if not config.sso_client_id:
+        return None
+    from node.auth.oauth.sign_on import SignOn  # noqa: PLC0415
+
+    return SignOn(config)

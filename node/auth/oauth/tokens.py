@@ -1,4 +1,4 @@
-"""Verifies the tokens that clients log in with: signature, audience and expiry."""
+"""Verifies the tokens that clients log in with: signature, audience, issuer and expiry."""
 
 import asyncio
 import logging
@@ -16,6 +16,7 @@ from node.auth.oauth.key_sources import Issuer, JwksUrl, KeyFile
 from node.auth.oauth.keys import ALGORITHMS, Key, KeysError
 from node.auth.oauth.provider_client import discovery_url
 from node.config.settings import Config, ConfigError
+from node.config.sign_on import ANY_ISSUER, issuer_id
 from node.session.access.token_scopes import Identity, TryLater, read_scopes
 
 logger = logging.getLogger(__name__)
@@ -37,14 +38,14 @@ _JWT_DECODE_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp",
 
 def configured_verifier(config: Config) -> "TokenVerifier":
     """Raises ConfigError."""
-    audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
     if unknown := [name for name in config.oauth_algorithms if name not in ALGORITHMS]:
         logger.warning(
             "oauth_algorithms: tokens with %s are refused; possible are %s", unknown, ", ".join(ALGORITHMS)
         )
     server = ResourceServer(
-        id=audience,
-        scope_prefix=f"{audience}." if prefix is None else prefix,
+        id=config.oauth_resource_server_id,
+        scope_prefix=config.scope_prefix,
+        issuers=_accepted_issuers(config),
         type=config.oauth_resource_server_type,
         verify_audience=config.oauth_verify_audience,
         user_claims=config.oauth_user_claims,
@@ -53,6 +54,14 @@ def configured_verifier(config: Config) -> "TokenVerifier":
     )
     algorithms = config.oauth_algorithms or ALGORITHMS
     return TokenVerifier(_make_rings(config), server, algorithms=algorithms, leeway_s=config.oauth_leeway_s)
+
+
+def _accepted_issuers(config: Config) -> frozenset[str]:
+    """Empty: any."""
+    issuers = config.oauth_token_issuers
+    if not issuers and config.sso_client_id:
+        issuers = (config.oauth_issuer, config.sso_issuer)
+    return frozenset() if ANY_ISSUER in issuers else frozenset(map(issuer_id, filter(None, issuers)))
 
 
 def _make_rings(config: Config) -> list[KeyRing]:
@@ -162,6 +171,9 @@ class TokenVerifier:
             return "its token has expired"
         if not server.is_audience(claims):
             return "its token is for another service: see oauth_resource_server_id"
+        if not server.is_issuer(claims):
+            issuer = str(claims.get("iss", ""))[:NAME_CHARS_MAX]
+            return f"its token is of another issuer, {issuer!r}: see oauth_token_issuers"
         name = server.user(claims) or user
         if not name:
             return "its token names no user"

@@ -6,6 +6,9 @@ RabbitMQ's tools expect 400, 401 and 404. Some crash on 403, so it is never used
 from collections.abc import Mapping
 from typing import TypeVar
 
+from node.auth.http_login import PASSWORDS_OFF_TEXT
+from node.session.interfaces import NOT_LOOPBACK
+
 T = TypeVar("T")
 
 REASON_SIZE_MAX = 2000
@@ -49,6 +52,13 @@ def invalid(error: ValueError) -> ApiError:
 def auth_unavailable() -> ApiError:
     """503 for a caller whose credentials may be right. With 401, tools give up and the page logs its user out."""
     return ApiError(503, "unanswered", AUTH_UNAVAILABLE_TEXT)
+
+
+def login_failed(reason: str) -> ApiError:
+    """401 for a refused login. Only the log has a `reason` that would help to guess."""
+    if reason == NOT_LOOPBACK:
+        return not_allowed("User can only log in via localhost")
+    return ApiError(401, "not_authorized", reason if reason == PASSWORDS_OFF_TEXT else "Login failed")
 
 
 def not_allowed(reason: str) -> ApiError:

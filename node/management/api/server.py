@@ -59,7 +59,6 @@ from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
 from node.session.access.remote_grant import UNANSWERED_SUFFIX
 from node.session.access.token_scopes import TryLater
-from node.session.interfaces import NOT_LOOPBACK
 
 CHALLENGE_HEADERS: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 LIFT_TIME_LIMIT_KEY: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
@@ -127,11 +126,9 @@ class Api:
         identity = await self._node.status.identify(*login, address)
         if isinstance(identity, str):
             self._failed_logins.note(login[0], f"{address} (HTTP)", identity)
-            if identity == NOT_LOOPBACK:
-                raise errors.not_allowed("User can only log in via localhost")
-            if isinstance(identity, TryLater):
-                raise errors.auth_unavailable()
-            raise errors.ApiError(401, "not_authorized", "Login failed")
+            raise (
+                errors.auth_unavailable() if isinstance(identity, TryLater) else errors.login_failed(identity)
+            )
         is_refused_if_retired = method != "GET" and not resource.serves_retired
         caller = changes.caller(identity)._replace(
             address=address, is_refused_if_retired=is_refused_if_retired

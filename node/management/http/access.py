@@ -14,7 +14,13 @@ from aiohttp import web
 from node.auth.client_address import is_loopback
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.forwarded_headers import is_forwarded
-from node.auth.http_login import address_of, has_own_host_name, is_loopback_with_domain_host, parse_login
+from node.auth.http_login import (
+    PASSWORDS_OFF_TEXT,
+    address_of,
+    has_own_host_name,
+    is_loopback_with_domain_host,
+    parse_login,
+)
 from node.management.api.errors import AUTH_UNAVAILABLE_TEXT, ApiError
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.interfaces import StatusSource
@@ -73,7 +79,9 @@ class AccessGuard:
         identity = await self.source.identify(*login, address)
         if isinstance(identity, str):
             self.failed_logins.note(login[0], f"{address} (HTTP)", identity)
-            return _auth_unavailable() if isinstance(identity, TryLater) else _challenge()
+            if isinstance(identity, TryLater):
+                return _auth_unavailable()
+            return _challenge(identity) if identity == PASSWORDS_OFF_TEXT else _challenge()
         if self.managed is None:
             return None
         caller = self.managed.changes.caller(identity)
@@ -92,9 +100,9 @@ class AccessGuard:
         return None
 
 
-def _challenge() -> web.Response:
+def _challenge(text: str = "a user and a password are needed") -> web.Response:
     headers = {"WWW-Authenticate": 'Basic realm="warren"'}
-    return web.Response(status=401, text="a user and a password are needed\n", headers=headers)
+    return web.Response(status=401, text=f"{text}\n", headers=headers)
 
 
 def _auth_unavailable() -> web.Response:

@@ -14,6 +14,7 @@ from aiohttp import web
 
 FOLDER: Final = Path(__file__).parent / "page_files"
 INDEX: Final = "index.html"
+LOGINS_TAG: Final = b'<meta name="logins" content="%s">'
 CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
@@ -46,10 +47,16 @@ class File(NamedTuple):
 
 
 class Page:
-    """The static files in `folder`, which is absent if the page was not built."""
+    """The static files in `folder`, which is absent if the page was not built.
 
-    def __init__(self, folder: Path = FOLDER) -> None:
-        self._files = _read(folder)
+    `logins` are the ways to log in that the page offers. The document names them, which spares it a request.
+    """
+
+    def __init__(self, folder: Path = FOLDER, *, logins: str = "password") -> None:
+        self._files = dict(_read(folder))
+        if index := self._files.get(INDEX):
+            content = index.content.replace(LOGINS_TAG % b"password", LOGINS_TAG % logins.encode())
+            self._files[INDEX] = _file(content, index.kind)
 
     @property
     def paths(self) -> frozenset[str]:
@@ -85,7 +92,9 @@ def _read(folder: Path) -> Mapping[str, File]:
     files: dict[str, File] = {}
     for path in sorted(folder.glob("*")):
         if path.suffix in CONTENT_TYPES:
-            content = path.read_bytes()
-            etag = f'"{sha256(content).hexdigest()[:32]}"'
-            files[path.name] = File(content, CONTENT_TYPES[path.suffix], etag)
+            files[path.name] = _file(path.read_bytes(), CONTENT_TYPES[path.suffix])
     return files
+
+
+def _file(content: bytes, kind: str) -> File:
+    return File(content, kind, f'"{sha256(content).hexdigest()[:32]}"')

@@ -1,4 +1,4 @@
-"""The HTTP server of a node: the management page, `/status`, the probes under `/health`, `/metrics` and `/api`.
+"""The HTTP server of a node: the management page, `/status`, the probes under `/health`, `/metrics`, `/sso` and `/api`.
 
 access.py decides which requests need a login.
 """
@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from aiohttp import web
 
@@ -30,6 +30,9 @@ from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
 from node.system.file_descriptors import DescriptorShares, budget
+
+if TYPE_CHECKING:
+    from node.auth.oauth.sign_on import SignOn
 
 PROBE_PATHS: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
 STATUS_QUEUES_DEFAULT: Final = 1000
@@ -278,20 +281,26 @@ def build(
     *,
     trusts_loopback: bool = True,
     standby_api: Handler | None = None,
+    sign_on: "SignOn | None" = None,
 ) -> web.Application:
     """Make the application of the port for HTTP.
 
     Args:
         managed: None during bootstrap.
         standby_api: answers under `/api` on a standby.
+        sign_on: None without single sign-on. The application closes it.
     """
     failed_logins = FailedLoginLog()
-    page = Page()
+    page, sign_on_handlers = Page(), None
+    if sign_on is not None:
+        from node.management.http.sign_on import SignOnHandlers  # noqa: PLC0415 - it loads the libraries of OAuth 2
+
+        page = Page(logins="sso password" if sign_on.has_password_form else "sso")
+        sign_on_handlers = SignOnHandlers(sign_on, source, failed_logins)
+    public_paths = PROBE_PATHS | page.paths | (sign_on_handlers.paths if sign_on_handlers else set())
     resources = _StatusHandlers(source)
     api = standby_api if managed is None else Api(managed, failed_logins).answer
-    guard = AccessGuard(
-        source, failed_logins, PROBE_PATHS | page.paths, managed, trusts_loopback, api is not None
-    )
+    guard = AccessGuard(source, failed_logins, public_paths, managed, trusts_loopback, api is not None)
     app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
     app[CONNECTION_LIMIT_KEY] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
@@ -300,6 +309,8 @@ def build(
     app.router.add_get("/health/stoppable", resources.stoppable)
     ScrapeHandlers(source, managed).add_to(app)
     page.add_to(app)
+    if sign_on_handlers is not None:
+        sign_on_handlers.add_to(app)
     if managed is not None:
         # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
         app.router.add_get("/api/health/checks/reached-target-cluster-size", _cluster_size_probe)

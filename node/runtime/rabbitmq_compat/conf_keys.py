@@ -76,6 +76,7 @@ _ERLANG_KEYS = {
     "rabbit.tcp_listeners": "listeners.tcp",
     "rabbit.ssl_listeners": "listeners.ssl",
     "rabbitmq_management.load_definitions": "management.load_definitions",
+    "rabbitmq_management.disable_basic_auth": "management.disable_basic_auth",
     "rabbitmq_prometheus.return_per_object_metrics": "prometheus.return_per_object_metrics",
     "rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp",
     "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
@@ -93,6 +94,7 @@ _ERLANG_KEYS = {
 }
 """Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
 _CONF_PREFIX_BY_ERLANG_PREFIX = {
+    "rabbitmq_management.oauth_": "management.oauth_",
     "rabbitmq_management.listener.": "management.listener.",
     "rabbitmq_management.tcp_config.": "management.tcp.",
     "rabbitmq_management.ssl_config.": "management.ssl.",

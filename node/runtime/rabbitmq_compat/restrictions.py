@@ -69,7 +69,10 @@ RESTRICTIONS: Final = (
     Restriction(
         rf"stream\.tcp_listen_options{_BIND_ADDRESS_PATTERN}", _BIND_ADDRESS_REASON, ("stream", "streams")
     ),
-    Restriction(r"(rabbitmq_)?management\.disable_basic_auth=true", "Warren's HTTP API takes passwords"),
+    Restriction(
+        r"(rabbitmq_)?management\.disable_basic_auth=true",
+        "without OAuth 2, Warren's HTTP API has only passwords",
+    ),
     Restriction(r"(rabbitmq_)?prometheus\.authentication\.enabled=true", "Warren's metrics need no login"),
     Restriction(
         r"http_dispatch\.auth_backends\.[^=]*=(?!(rabbit_auth_backend_)?internal$)", _HTTP_BACKENDS_REASON

@@ -16,7 +16,6 @@ from node.runtime.standby.holder import CopyHolder
 from node.runtime.standby.primary_client import Json
 from node.runtime.standby.status import StandbyStatus, holder_silent_text, scrub_of
 from node.session.access.token_scopes import TryLater
-from node.session.interfaces import NOT_LOOPBACK
 
 logger = logging.getLogger(__name__)
 
@@ -105,9 +104,7 @@ class StandbyApi:
             raise errors.ApiError(503, "unanswered", caller)
         if isinstance(caller, str):
             self._failed_logins.note(login[0], f"{address} (HTTP)", caller)
-            if caller == NOT_LOOPBACK:
-                raise errors.not_allowed("User can only log in via localhost")
-            raise errors.ApiError(401, "not_authorized", "Login failed")
+            raise errors.login_failed(caller)
         if tags.isdisjoint(caller.tags):
             raise errors.not_allowed(lacking.error_text)
         return caller

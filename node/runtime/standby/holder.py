@@ -15,12 +15,13 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import BackendChain
+from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.oauth.setup import make_token_verifier
 from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import Config
 from node.management.interfaces import Caller
-from node.runtime.login_gate import admit
+from node.runtime.login_gate import admit, is_password_refused
 from node.runtime.standby.following import CopyState, Following
 from node.runtime.standby.primary_client import Json, PrimaryClient
 from node.runtime.standby.promotion import Promotion, PromotionRefused
@@ -54,6 +55,8 @@ class StandbyLogins:
 
     async def log_in(self, user: str, password: str, address: str) -> Caller | str:
         """The user with its tags, or the reason for the refusal."""
+        if is_password_refused(self._config, user, password):
+            return PASSWORDS_OFF_TEXT
         try:
             self._metadata = await self._metadata_of_copy() or await self._metadata_of_settings()
         except StoreError as error:

@@ -121,6 +121,13 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- end }}
 {{- end }}
 {{- end }}
+{{- with (.Values.oauth).existingSecret }}
+- name: WARREN_SSO_CLIENT_SECRET
+  valueFrom:
+    secretKeyRef:
+      name: {{ . | quote }}
+      key: {{ $.Values.oauth.existingSecretKey | default "client-secret" | quote }}
+{{- end }}
 {{- if include "warren.hasDefinitions" . }}
 - name: WARREN_DEFINITIONS
   value: /definitions/{{ include "warren.definitionsKey" . }}

@@ -19,6 +19,14 @@
 {{- end }}
 {{- end }}
 
+{{- $settings := .Values.settings | default dict }}
+{{- if and (.Values.oauth).existingSecret $settings.sso_client_secret }}
+{{- fail "oauth.existingSecret cannot be combined with settings.sso_client_secret: set only one." }}
+{{- end }}
+{{- if and (has (toString $settings.http_password_login | lower) (list "false" "0" "no" "off")) (not (hasKey $settings "http_password_users")) }}
+{{- fail "settings.http_password_login is false, but backups, scaling down and `helm test` log in with the password of the first user: name that user in settings.http_password_users, or set it to [] to do without them." }}
+{{- end }}
+
 {{- $standby := .Values.standby | default dict }}
 {{- if $standby.of }}
 {{- /* Not in the schema, whose errors repeat the value. */}}

@@ -1,0 +1,109 @@
+"""The paths under `/sso`, by which the management page signs people in. They need no login.
+
+Errors have the form of the API's: 400 if the provider or the node refuses, and 502 if it may help to try again.
+"""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+from urllib.parse import parse_qsl
+
+from aiohttp import web
+
+from node.auth.failed_logins import FailedLoginLog
+from node.auth.http_login import address_of, is_cross_site
+from node.auth.oauth.provider_client import ProviderError
+from node.auth.oauth.sign_on import GrantRefused, Json, SignOn
+from node.management.interfaces import StatusSource
+from node.session.access.token_scopes import TryLater, is_token
+
+BODY_BYTES_MAX: Final = 32 << 10
+NO_JWT_TEXT: Final = (
+    "the provider's access token is no signed JWT: have it issue one for oauth_resource_server_id, "
+    "for which some need an audience or a resource in sso_authorization_params"
+)
+_HEADERS: Final = {"Cache-Control": "no-store", "Referrer-Policy": "no-referrer"}
+
+
+class SignOnHandlers:
+    def __init__(self, sign_on: SignOn, source: StatusSource, failed_logins: FailedLoginLog) -> None:
+        self._sign_on = sign_on
+        self._source = source
+        self._failed_logins = failed_logins
+        self._routes = [
+            web.get("/sso/settings", partial(self._answer, self._describe)),
+            web.post("/sso/token", partial(self._answer, self._obtain_tokens)),
+            web.post("/sso/revoke", partial(self._answer, self._revoke)),
+        ]
+        if sign_on.redirect_path:
+            self._routes.append(web.get(f"/{sign_on.redirect_path}", self._return_to_page))
+
+    @property
+    def paths(self) -> frozenset[str]:
+        return frozenset(route.path for route in self._routes)
+
+    def add_to(self, app: web.Application) -> None:
+        app.router.add_routes(self._routes)
+        app.on_cleanup.append(self._close)
+
+    async def _close(self, _app: web.Application) -> None:
+        self._sign_on.close()
+
+    async def _return_to_page(self, request: web.Request) -> web.Response:
+        """The address is relative, so it keeps a proxy's scheme, host and prefix."""
+        page = "../" * self._sign_on.redirect_path.count("/")
+        location = f"{page}?{request.rel_url.raw_query_string}"
+        return web.Response(status=303, headers={**_HEADERS, "Location": location})
+
+    async def _answer(
+        self, handle: Callable[[web.Request], Awaitable[Json]], request: web.Request
+    ) -> web.Response:
+        try:
+            return web.json_response(await handle(request), headers=_HEADERS)
+        except (GrantRefused, ProviderError) as error:
+            self._failed_logins.note("", f"{address_of(request)} (single sign-on)", str(error))
+            status, kind = (400, "bad_request") if isinstance(error, GrantRefused) else (502, "unanswered")
+            return web.json_response({"error": kind, "reason": str(error)}, status=status, headers=_HEADERS)
+
+    async def _describe(self, request: web.Request) -> Json:
+        return await self._sign_on.describe(address_of(request))
+
+    async def _obtain_tokens(self, request: web.Request) -> Json:
+        form, address = await _read_form(request), address_of(request)
+        tokens = await self._sign_on.obtain_tokens(form, address=address, origin=_origin_of(request))
+        if form["grant_type"] == "authorization_code":
+            await self._check(tokens["access_token"], address)
+        return tokens
+
+    async def _check(self, token: str, address: str) -> None:
+        """The API never says why it refuses a token. Whoever has just signed in at the provider may know it."""
+        if not is_token(token):
+            raise GrantRefused(NO_JWT_TEXT)
+        identity = await self._source.identify("", token, address)
+        if isinstance(identity, TryLater):
+            raise ProviderError(f"the node cannot check the token now: {identity}")
+        if isinstance(identity, str):
+            raise GrantRefused(f"the node refuses the login: {identity}")
+
+    async def _revoke(self, request: web.Request) -> Json:
+        if not (token := (await _read_form(request)).get("token")):
+            raise GrantRefused("send the refresh token as token")
+        await self._sign_on.revoke(token, address=address_of(request), origin=_origin_of(request))
+        return {}
+
+
+async def _read_form(request: web.Request) -> dict[str, str]:
+    if is_cross_site(request):
+        raise GrantRefused("a page of another site may not ask for tokens here")
+    try:
+        body = await request.clone(client_max_size=BODY_BYTES_MAX).read()
+    except web.HTTPRequestEntityTooLarge:
+        raise GrantRefused(f"the request has more than {BODY_BYTES_MAX} bytes") from None
+    except TimeoutError:
+        raise web.HTTPRequestTimeout from None
+    return dict(parse_qsl(body.decode(errors="replace")))
+
+
+def _origin_of(request: web.Request) -> str | None:
+    origin = request.headers.get("Origin", "")
+    return origin if origin.isascii() and origin.isprintable() else None
