@@ -114,28 +114,28 @@ export async function logOut(): Promise<void> {
 }
 
 /** Charts follow the size and the colours in the frame after the change, and are drawn by the end of the next. */
-export async function settle(): Promise<void> {
-  await page.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
+export async function settle(tab = page): Promise<void> {
+  await tab.evaluate("new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve)))");
 }
 
 /** Check the page in light and dark, wide and narrow: axe finds no violation, and nothing overflows. */
-export async function checkPage(name: string): Promise<void> {
+export async function checkPage(name: string, tab = page): Promise<void> {
   for (const { name: variant, colorScheme, width } of VARIANTS) {
-    await page.emulateMedia({ colorScheme });
-    await page.setViewportSize({ width, height: 900 });
-    await settle();
-    await page.evaluate(AXE);
-    const violations = await page.evaluate<string[]>(
+    await tab.emulateMedia({ colorScheme });
+    await tab.setViewportSize({ width, height: 900 });
+    await settle(tab);
+    await tab.evaluate(AXE);
+    const violations = await tab.evaluate<string[]>(
       "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes.map((each) => each.html)}`))",
     );
     assert.deepEqual(violations, [], `${name}, ${variant}`);
-    const isWider = await page.evaluate<boolean>("document.documentElement.scrollWidth > innerWidth");
+    const isWider = await tab.evaluate<boolean>("document.documentElement.scrollWidth > innerWidth");
     assert.equal(isWider, false, `${name} is wider than the window, ${variant}`);
-    const tops = await page.locator(".top nav a").evaluateAll((links) => links.map((link) => link.getBoundingClientRect().top));
+    const tops = await tab.locator(".top nav a").evaluateAll((links) => links.map((link) => link.getBoundingClientRect().top));
     assert.ok(new Set(tops).size <= (width < 480 && tops.length >= 6 ? 2 : 1), `the navigation wraps, ${variant}`);
-    const isClipped = await page.locator("nav").evaluateAll((all) => all.some((nav) => nav.scrollWidth > nav.clientWidth));
+    const isClipped = await tab.locator("nav").evaluateAll((all) => all.some((nav) => nav.scrollWidth > nav.clientWidth));
     assert.equal(isClipped, false, `a tab is clipped, ${variant}`);
-    if (PICTURES) await page.screenshot({ path: join(PICTURES, `${name}-${variant}.png`), fullPage: true });
+    if (PICTURES) await tab.screenshot({ path: join(PICTURES, `${name}-${variant}.png`), fullPage: true });
   }
-  await page.setViewportSize({ width: 1200, height: 900 });
+  await tab.setViewportSize({ width: 1200, height: 900 });
 }

@@ -9,6 +9,8 @@ import "./styles/links.css";
 import "./styles/live.css";
 import "./styles/streams.css";
 import "./styles/tracing.css";
+import { resumeLogin } from "./api/logins";
 import { App } from "./app";
 
-render(<App />, document.body);
+// Not a top-level await: the chunk of single sign-on may import this one.
+void resumeLogin().then(() => render(<App />, document.body));

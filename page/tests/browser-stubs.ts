@@ -5,7 +5,7 @@ const storage = {
   setItem: (name: string, value: string) => void kept.set(name, value),
   removeItem: (name: string) => void kept.delete(name),
 };
-const place = { hash: "" };
+const place = { hash: "", href: "http://n1/" };
 const browser = {
   location: place,
   history: { replaceState: (_state: null, _title: string, hash: string) => void (place.hash = hash) },

@@ -1,6 +1,9 @@
 /** The client of the node's public HTTP API. Every request of the page goes through this file. */
 import { cachedResponse } from "./response-cache";
-import { expire, awaitLogin } from "../state/session";
+import { awaitLogin, expire, login as currentLogin, renewOrExpire } from "../state/session";
+
+/** Longer than a node lets a request wait for the provider. */
+const SIGN_ON_TIMEOUT_MS = 40_000;
 
 /** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name, `kind` is the answer's `error`. */
 export class ApiError extends Error {
@@ -12,7 +15,7 @@ export class ApiError extends Error {
 export interface RequestOptions {
   method?: "GET" | "PUT" | "POST" | "PATCH" | "DELETE";
   query?: Record<string, string | number | undefined>;
-  /** A Blob is sent as it is, anything else as JSON. */
+  /** A Blob or a form is sent as it is, anything else as JSON. */
   body?: unknown;
   signal?: AbortSignal;
 }
@@ -31,11 +34,12 @@ export async function request<T>(path: readonly string[], options: RequestOption
 /**
  * The raw response. Throws ApiError on an error status.
  *
- * A request that is rejected for an expired login had no effect, so it is retried after the next login.
+ * A request that is rejected for an expired login had no effect, so it is retried after a renewal or the next login.
  */
 export async function fetchResponse(path: readonly string[], options: RequestOptions = {}): Promise<Response> {
-  for (;;) {
-    const login = await awaitLogin();
+  const user = currentLogin.value?.user;
+  for (let isRenewed = false; ; isRenewed = !isRenewed) {
+    const login = await awaitLogin(user);
     const response = await send(apiUrl(path, options.query), login?.authorization ?? "", options);
     if (response.ok) return response;
     const { error, reason, fields } = await parseError(response);
@@ -43,7 +47,8 @@ export async function fetchResponse(path: readonly string[], options: RequestOpt
     if (response.status !== 401 || error !== "not_authorized" || login === null) {
       throw new ApiError(response.status, reason, fields, error);
     }
-    expire(login);
+    if (isRenewed) expire(login);
+    else await renewOrExpire(login);
   }
 }
 
@@ -54,6 +59,18 @@ export async function tryLogin(authorization: string): Promise<{ name: string; t
     throw new ApiError(response.status, (await parseError(response)).reason);
   }
   return response.json();
+}
+
+/** A request under `/sso`, which needs no login. Throws ApiError, with the status 400 if repeating it will not help. */
+export async function signOnRequest(name: "settings" | "token" | "revoke", form?: URLSearchParams): Promise<Response> {
+  const signal = AbortSignal.timeout(SIGN_ON_TIMEOUT_MS);
+  const response = await send(`sso/${name}`, "", form ? { method: "POST", body: form, signal } : { signal }).catch(() => {
+    throw new ApiError(0, "the node is unreachable");
+  });
+  if (response.ok) return response;
+  const { error, reason } = await parseError(response);
+  if (error !== "") throw new ApiError(response.status, reason);
+  throw new ApiError(502, `sso/${name} answers ${response.status}: check that the nodes run, and that each has the settings for single sign-on`);
 }
 
 export function apiUrl(path: readonly string[], query: RequestOptions["query"] = {}): string {
@@ -77,7 +94,7 @@ async function send(url: string, authorization: string, options: RequestOptions)
       headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient" },
       // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
       credentials: "omit",
-      body: options.body instanceof Blob ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
+      body: options.body instanceof Blob || options.body instanceof URLSearchParams ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
       signal: options.signal ?? null,
     });
   } catch (error) {

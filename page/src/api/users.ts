@@ -1,5 +1,5 @@
 /** Users and their permissions. */
-import { basicAuth, logIn, login, logOut } from "../state/session";
+import { basicAuth, logIn, login, logOut, type Login } from "../state/session";
 import { request } from "./client";
 import { listOf } from "./lists";
 
@@ -55,19 +55,24 @@ export async function changePassword(name: string, password: string): Promise<vo
   const { tags } = await request<User>(["users", name]);
   await addUser(name, password, tags);
   const own = login.value;
-  if (own?.user === name) logIn({ ...own, authorization: basicAuth(name, password) });
+  if (isOwn(own, name)) logIn({ ...own, authorization: basicAuth(name, password) });
 }
 
 export async function changeTags(name: string, tags: readonly string[]): Promise<void> {
   const { password_hash, hashing_algorithm } = await request<User>(["users", name]);
   await request(["users", name], { method: "PUT", body: { password_hash, hashing_algorithm, tags } });
   const own = login.value;
-  if (own?.user === name) logIn({ ...own, tags });
+  if (isOwn(own, name)) logIn({ ...own, tags });
 }
 
 export async function deleteUser(name: string): Promise<void> {
   await request(["users", name], { method: "DELETE" });
-  if (login.value?.user === name) logOut();
+  if (isOwn(login.value, name)) logOut();
+}
+
+/** Who has come by single sign-on is no stored user, even if one has the same name. */
+function isOwn(own: Login | null, name: string): own is Login {
+  return own?.user === name && own.grant === undefined;
 }
 
 export function setPermission({ user, vhost, ...patterns }: Permission): Promise<void> {

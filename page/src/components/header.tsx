@@ -1,7 +1,8 @@
 /** The top bar: navigation, the search for a message, and a menu with the user's preferences. */
+import { signOut } from "../api/logins";
 import { t } from "../i18n";
 import { linkTo, route } from "../state/router";
-import { isMonitor, isPolicymaker, login, logOut, maySeeLinks } from "../state/session";
+import { isMonitor, isPolicymaker, login, maySeeLinks } from "../state/session";
 import { Preferences } from "./preferences";
 import { TraceBox } from "./trace-box";
 
@@ -29,7 +30,7 @@ export function Header({ cluster, hasMqtt, isStandby }: { cluster: string; hasMq
       <button type="button" class="quiet user" popovertarget="user-menu" aria-label={t.value.userMenu(user)}><span>{user}</span></button>
       <div id="user-menu" class="card" popover="auto">
         <Preferences />
-        <button type="button" onClick={() => logOut()}>{t.value.login.logOut}</button>
+        <button type="button" onClick={signOut}>{t.value.login.logOut}</button>
       </div>
     </header>
   );

@@ -71,6 +71,19 @@ export const en = {
     password: "Password",
     submit: "Log in",
     logOut: "Log out",
+    signOn: "Log in with single sign-on",
+    orPassword: "Or use a password:",
+    notices: {
+      failed: (reason: string) => `Single sign-on has failed: ${reason}`,
+      insecure: (_: string) => "Single sign-on needs HTTPS. Open this page by https://, or at localhost.",
+      wrongState: (_: string) => "The provider's answer is not for a login that this tab has begun. Log in again.",
+      wrongIssuer: (issuer: string) => `The answer does not come from the issuer ${issuer}. Check oauth_issuer and sso_issuer.`,
+      wrongClock: (_: string) => "By this computer's clock, the provider's token is not valid now. Set the clock, and log in again.",
+      denied: (reason: string) => `The provider has refused the login (${reason}). Check that your account may use this client, and that the client may ask for sso_scopes.`,
+      noTag: (scope: string) => `Your token needs a scope such as ${scope} to open this page. Have the provider grant it, and check sso_scopes and oauth_scope_claims.`,
+      noRefresh: (_: string) => "The provider gave no refresh token. Most do if sso_scopes has offline_access.",
+      providerSession: (_: string) => "You are logged out here, but not at the provider, which names no address for that. It can be set in sso_logout_url.",
+    },
     /** Keyed by the node's `reason`. */
     errors: {
       "Login failed": "Wrong user name or password.",

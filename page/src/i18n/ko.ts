@@ -69,6 +69,19 @@ export const ko: Texts = {
     password: "비밀번호",
     submit: "로그인",
     logOut: "로그아웃",
+    signOn: "SSO로 로그인",
+    orPassword: "또는 비밀번호를 사용하십시오.",
+    notices: {
+      failed: (reason) => `SSO 로그인에 실패했습니다: ${reason}`,
+      insecure: () => "SSO에는 HTTPS가 필요합니다. 이 페이지를 https:// 또는 localhost로 여십시오.",
+      wrongState: () => "ID 공급자의 응답이 이 탭에서 시작한 로그인과 일치하지 않습니다. 다시 로그인하십시오.",
+      wrongIssuer: (issuer) => `응답의 발급자가 ${issuer}와 다릅니다. oauth_issuer와 sso_issuer를 확인하십시오.`,
+      wrongClock: () => "이 컴퓨터의 시계로는 토큰이 지금 유효하지 않습니다. 시계를 맞추고 다시 로그인하십시오.",
+      denied: (reason) => `ID 공급자가 로그인을 거부했습니다(${reason}). 계정이 이 클라이언트를 사용할 수 있는지, 클라이언트가 sso_scopes를 요청할 수 있는지 확인하십시오.`,
+      noTag: (scope) => `이 페이지를 열려면 토큰에 ${scope} 같은 스코프가 필요합니다. ID 공급자에서 부여하고 sso_scopes와 oauth_scope_claims를 확인하십시오.`,
+      noRefresh: () => "ID 공급자가 리프레시 토큰을 발급하지 않았습니다. 대부분은 sso_scopes에 offline_access가 있으면 발급합니다.",
+      providerSession: () => "여기에서는 로그아웃했지만, 로그아웃 주소가 없어 ID 공급자에서는 로그아웃하지 않았습니다. sso_logout_url로 주소를 설정할 수 있습니다.",
+    },
     errors: {
       "Login failed": "사용자 이름 또는 비밀번호가 올바르지 않습니다.",
       "the login or its permissions cannot be checked now: try again, or see the node's log":

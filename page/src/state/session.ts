@@ -1,24 +1,54 @@
 /**
- * The login. It is confined to this tab: in memory, and in sessionStorage for a reload.
+ * The login. It is in memory, and in sessionStorage for a reload. Only single sign-on shares it with other tabs.
  *
  * There is no cookie, so there is no CSRF and none can be stolen.
  */
 import { signal } from "@preact/signals";
 
 const KEY = "warren.login";
+/** The address of the page, with a proxy's prefix. */
+export const HOME = new URL(".", location.href).href;
 
 export interface Login {
   user: string;
   /** The Authorization header. */
   authorization: string;
   tags: readonly string[];
+  /** Only after single sign-on. */
+  grant?: Grant;
 }
+
+/** What the provider has given, beside the access token. */
+export interface Grant {
+  id: string;
+  /** The `HOME` of the cluster that it is for. */
+  home: string;
+  /** How often its tokens have been replaced. */
+  renewals: number;
+  settings: SignOnSettings;
+  idToken: string;
+  refreshToken: string | undefined;
+  /** Of the access token, in ms since 1970. */
+  renewsAt: number;
+  expiresAt: number;
+}
+
+/** The answer of `/sso/settings`. */
+export type SignOnSettings = {
+  provider: { issuer: string; authorization_endpoint: string; token_endpoint: string; end_session_endpoint?: string };
+  client_id: string;
+  scope: string;
+  scope_prefix: string;
+  redirect_path: string;
+  authorization_params: Record<string, string>;
+};
 
 export const login = signal<Login | null>(storedLogin());
 /** The credentials have changed or expired. The page keeps its state until the next login. */
 export const isExpired = signal(false);
-/** Requests that wait for the next login. They learn whether it is the same user's. */
-let waiting: ((isSame: boolean) => void)[] = [];
+/** Requests that wait for the next login. */
+let waiting: (() => void)[] = [];
+let renewer: ((stale: Grant) => Promise<void>) | null = null;
 
 export const isAdministrator = () => hasTag("administrator");
 export const isMonitor = () => hasTag("monitoring") || isAdministrator();
@@ -37,15 +67,14 @@ export function basicAuth(user: string, password: string): string {
 
 export function logIn(next: Login): void {
   sessionStorage.setItem(KEY, JSON.stringify(next));
-  const isSame = login.value?.user === next.user;
   login.value = next;
-  releaseWaiting(isSame);
+  releaseWaiting();
 }
 
 export function logOut(): void {
   sessionStorage.removeItem(KEY);
   login.value = null;
-  releaseWaiting(false);
+  releaseWaiting();
 }
 
 /** Prompt for a login, unless a newer one has replaced the rejected one. */
@@ -55,21 +84,33 @@ export function expire(rejected: Login): void {
   isExpired.value = true;
 }
 
-/** The login for a request. If it has expired, waits for the same user; throws if another logs in. */
-export async function awaitLogin(): Promise<Login | null> {
-  if (isExpired.value) {
-    const isSame = await new Promise<boolean>((resolve) => waiting.push(resolve));
-    if (!isSame) throw new Error("another user has logged in");
-  }
+export function setRenewer(renew: typeof renewer): void {
+  renewer = renew;
+}
+
+/** Replace the token of a login, or else prompt for a new login. Throws if that cannot be decided now. */
+export async function renewOrExpire(stale: Login): Promise<void> {
+  if (stale.grant === undefined || renewer === null) expire(stale);
+  else await renewer(stale.grant);
+}
+
+/** The login for a request of `user`. If it has expired, waits for the next; throws if that is another's. */
+export async function awaitLogin(user: string | undefined): Promise<Login | null> {
+  // The timer for the renewal has not run while the computer slept.
+  if (login.value?.grant !== undefined && Date.now() >= login.value.grant.expiresAt) await renewOrExpire(login.value);
+  if (isExpired.value) await new Promise<void>((resolve) => waiting.push(resolve));
+  if (login.value?.user !== user) throw new Error("another user has logged in");
   return login.value;
 }
 
-function releaseWaiting(isSame: boolean): void {
+function releaseWaiting(): void {
   isExpired.value = false;
-  for (const resolve of waiting) resolve(isSame);
+  for (const resolve of waiting) resolve();
   waiting = [];
 }
 
 function storedLogin(): Login | null {
-  return JSON.parse(sessionStorage.getItem(KEY) ?? "null") as Login | null;
+  const stored = JSON.parse(sessionStorage.getItem(KEY) ?? "null") as Login | null;
+  // Clusters under different prefixes of one proxy share the storage.
+  return (stored?.grant?.home ?? HOME) === HOME ? stored : null;
 }

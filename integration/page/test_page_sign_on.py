@@ -1,0 +1,60 @@
+"""Single sign-on in a real Chromium, against oidc-provider. The scenario is page/browser/sign-on.test.ts."""
+
+from pathlib import Path
+
+import pytest
+
+from integration.harness import HOST, Cluster, claim_ports
+from integration.helpers.nginx import WITH_PREFIX, needs_nginx, nginx
+from integration.page.browser import needs_browser, run_scenario
+from node.net.tls.ca import CertificateAuthority
+from node.runtime.rabbitmq_compat.sign_on import REDIRECT_PATH
+
+CLIENT_SECRET = "only the nodes know this"
+
+
+@pytest.mark.timeout(300)
+@needs_browser
+@needs_nginx
+def test_single_sign_on(tmp_path: Path) -> None:
+    """Login, renewal, logout, a killed node and refusals, behind the manual's nginx and at a single node."""
+    ca = CertificateAuthority(tmp_path)
+    certificate, key = ca.make("provider", ["localhost"])
+    lock, port = claim_ports(1)
+    tokens = {
+        "oauth_resource_server_id": "rabbitmq",
+        "oauth_issuer": f"https://localhost:{port}",
+        "oauth_ca_file": str(ca.file),
+        "oauth_scope_claims": ["roles"],
+        "oauth_user_claims": ["preferred_username"],
+    }
+    confidential = {
+        "sso_client_id": "confidential",
+        "sso_client_secret": CLIENT_SECRET,
+        "http_password_login": False,
+        "http_password_users": ["robot"],
+        "default_user": "robot",
+        "default_password": "robot",
+    }
+    public = {"sso_client_id": "public", "sso_redirect_path": REDIRECT_PATH}
+    with (
+        lock,
+        Cluster(tmp_path / "three", 3, tokens | confidential) as three,
+        Cluster(tmp_path / "one", 1, tokens | public) as one,
+        nginx(WITH_PREFIX, three.nodes, tmp_path) as proxy_port,
+    ):
+        run_scenario(
+            "sign-on",
+            one.nodes[0],
+            {"kill": three.nodes[0].kill},
+            BALANCED=f"https://{HOST}:{proxy_port}/warren/",
+            ISSUER=f"https://localhost:{port}",
+            CERTIFICATE=str(certificate),
+            KEY=str(key),
+            CLIENT_SECRET=CLIENT_SECRET,
+        )
+        refused = three.nodes[1].command("queues")
+        assert refused.returncode == 1
+        assert "passwords are switched off for HTTP" in refused.stderr
+        assert "its token is for another service" in one.nodes[0].log()
+        assert not any(CLIENT_SECRET in node.log() for node in three.nodes)
