@@ -28,6 +28,11 @@ def add_serve(commands: Commands) -> None:
         f"Run one node. Each setting can be a flag, a variable (such as {ENV_PREFIX}DATA) or a line of the file. "
         "If there are several, the flag counts, then the variable, then the file."
     )
+    parser.add_argument(
+        "--check",
+        action="store_true",
+        help="only test the settings and their files, also beside a running node; exit with 2 if they are bad",
+    )
     add_settings(parser, shown=COMMON_SETTINGS)
     parser.set_defaults(run=_serve)
 
@@ -44,10 +49,12 @@ def add_restore(commands: Commands) -> None:
     parser.set_defaults(run=_restore)
 
 
-def _load_config(options: argparse.Namespace) -> Config:
+def _load_config(options: argparse.Namespace, scratch: Path | None = None) -> Config:
     require_linux()
     variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
-    return load_settings(options.config or (Path(variable) if variable else None), given_flags(options))
+    return load_settings(
+        options.config or (Path(variable) if variable else None), given_flags(options), scratch=scratch
+    )
 
 
 def _restore(options: argparse.Namespace) -> int:
@@ -58,6 +65,10 @@ def _restore(options: argparse.Namespace) -> int:
 
 
 def _serve(options: argparse.Namespace) -> int:
+    if options.check:
+        from node.cli.serve_check import run_check  # as below
+
+        return run_check(lambda scratch: _load_config(options, scratch))
     orders = read_start_orders()
     config = _load_config(options) if orders is None else orders.config
     if orders is None and needs_supervisor(config):

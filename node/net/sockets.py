@@ -36,13 +36,10 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
     Raises:
         StartupError: the port is in use, or the host is not ours.
     """
+    named = resolve(address, purpose)
     sockets: list[socket.socket] = []
     missing: OSError | None = None
     try:
-        infos = socket.getaddrinfo(
-            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )
-        named: list[_BindAddress] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
         for family, target in named + _other_family_wildcard(named):
             try:
                 sockets.append(_bind_socket(family, target, is_shared=is_shared))
@@ -63,6 +60,19 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
             opened.close()
         raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
     return sockets
+
+
+def resolve(address: Address, purpose: str) -> list[_BindAddress]:
+    """What `listen` would bind. Raises StartupError."""
+    try:
+        infos = socket.getaddrinfo(
+            address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
+        )
+    except OSError as error:
+        raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
+    except UnicodeError:
+        raise StartupError(f"cannot listen on {address} ({purpose}): that is no name of a host") from None
+    return list(dict.fromkeys([(family, target) for family, *_, target in infos]))
 
 
 def _other_family_wildcard(named: list[_BindAddress]) -> list[_BindAddress]:

@@ -6,7 +6,7 @@ All of it comes first, so that a node that cannot serve fails with one line and 
 import logging
 import socket
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.roster import node_name_of
 from node.auth.backend_chain import BackendChain, make_chain
@@ -29,6 +29,13 @@ if TYPE_CHECKING:
     from node.auth.oauth.tokens import TokenVerifier
 
 logger = logging.getLogger(__name__)
+
+
+class Inputs(NamedTuple):
+    definitions: DefinitionsFile | None
+    tls: TlsContexts
+    tokens: "TokenVerifier | None"
+    chain: BackendChain | None
 
 
 @dataclass(slots=True, frozen=True)
@@ -65,12 +72,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
         logger.warning("%s", note)
     set_stack_size()
     raise_limit()
-    definitions = read_definitions(config.definitions) if config.definitions is not None else None
-    try:
-        tls = TlsContexts(config)
-    except CertificateError as error:
-        raise ConfigError(str(error)) from error
-    tokens, chain = make_token_verifier(config), make_chain(config)
+    definitions, tls, tokens, chain = read_inputs(config)
     clients = bind_ports(config) if not is_supervised else {}
     http = listen(config.http, "http") if is_first else []
     https = listen(config.https, "https") if config.https and is_first else []
@@ -82,3 +84,13 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
         finish_leaving(config.data)
     directory = open_claimed(config) if is_supervised and is_first else claim(config)
     return Resources(directory, clients, http, https, metrics, tls, tokens, chain, definitions, levels, lines)
+
+
+def read_inputs(config: Config) -> Inputs:
+    """Read the files that the settings name, for a start and for `warren serve --check`. Raises ConfigError."""
+    definitions = read_definitions(config.definitions) if config.definitions is not None else None
+    try:
+        tls = TlsContexts(config)
+    except CertificateError as error:
+        raise ConfigError(str(error)) from error
+    return Inputs(definitions, tls, make_token_verifier(config), make_chain(config))

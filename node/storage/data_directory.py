@@ -149,6 +149,18 @@ def open_claimed(config: Config) -> DataDirectory:
         raise StartupError(f"data directory {config.data}: {describe(error)}") from error
 
 
+def inspect_directory(config: Config) -> None:
+    """Check whose the directory is, as `claim` does, but without a lock or a change. Raises StartupError."""
+    try:
+        _verify_identity(config.data, config)
+    except FileNotFoundError:
+        pass  # a start makes it
+    except PermissionError as error:  # the node may run as another user
+        logger.warning("data directory %s is not checked: %s", config.data, describe(error))
+    except OSError as error:
+        raise StartupError(f"data directory {config.data}: {describe(error)}") from error
+
+
 def write_pid(path: Path, *, is_needed: bool) -> None:
     """Write `warren.pid`. Unless it is needed, a full disk leaves the directory without one. Raises OSError."""
     try:

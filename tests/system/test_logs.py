@@ -70,6 +70,7 @@ LOGGERS = {
         "node.management.http.malformed_requests",
         "node.net.sockets",
         "node.runtime.bootstrap",
+        "node.runtime.check",
         "node.runtime.guest_warning",
         "node.runtime.local_roster",
         "node.runtime.otlp.exporter",

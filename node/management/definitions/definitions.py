@@ -56,20 +56,10 @@ class Definitions:
         pauses_links: bool = False,
     ) -> None:
         self._view = view
-        # In dependency order. Policies precede queues, so that a new queue is not reconfigured at once. Parameters
-        # come last: they include the vhost limits, which must not block the file's own queues.
-        self._sections: list[Section] = [
-            VhostSection(),
-            UserSection(),
-            PermissionSection(),
-            TopicPermissionSection(),
-            PolicySection(),
-            ExchangeSection(partial(check_imported_topic_exchange, view)),
-            QueueSection(place),
-            BindingSection(),
-            ParameterSection(LinkChanges(view, caller), pauses_links=pauses_links),
-            GlobalParameterSection(),
-        ]
+        check_exchange = partial(check_imported_topic_exchange, view)
+        self._sections = make_sections(
+            check_exchange, place, LinkChanges(view, caller), pauses_links=pauses_links
+        )
 
     async def export(self, vhost: str | None = None) -> dict[str, Any]:
         """The definitions, in a form that RabbitMQ imports too. With `vhost`, only that one, and without its name.
@@ -129,6 +119,32 @@ class Definitions:
         plan = await make_plan(metadata, self._sections, definitions, vhost)
         plan.warnings.extend(await find_warnings(self._view, stats, plan, definitions))
         return plan
+
+
+def make_sections(
+    check_topic_exchange: Callable[[str, str], None],
+    place: Callable[..., int],
+    links: LinkChanges,
+    *,
+    pauses_links: bool,
+) -> list[Section]:
+    """In dependency order.
+
+    Policies precede queues, so that a new queue is not reconfigured at once. Parameters come last: they include the
+    vhost limits, which must not block the file's own queues.
+    """
+    return [
+        VhostSection(),
+        UserSection(),
+        PermissionSection(),
+        TopicPermissionSection(),
+        PolicySection(),
+        ExchangeSection(check_topic_exchange),
+        QueueSection(place),
+        BindingSection(),
+        ParameterSection(links, pauses_links=pauses_links),
+        GlobalParameterSection(),
+    ]
 
 
 def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:

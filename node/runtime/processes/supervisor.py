@@ -46,6 +46,11 @@ def needs_supervisor(config: Config) -> bool:
     return config.processes > 1 or bool(stored_processes(config.data))
 
 
+def process_numbers(config: Config) -> list[int]:
+    """Those that the settings ask for, and the surplus ones that still have a directory."""
+    return sorted({*range(1, config.processes + 1), *stored_processes(config.data)})
+
+
 def supervise(config: Config) -> int:
     """Run a node until a signal stops it, it is drained, or a process fails. Returns the exit code.
 
@@ -54,7 +59,7 @@ def supervise(config: Config) -> int:
     """
     logs.configure(config.log_level, config.log_format, config.name)
     finish_leaving(config.data)
-    numbers = sorted({*range(1, config.processes + 1), *stored_processes(config.data)})
+    numbers = process_numbers(config)
     check_shares(config, numbers[-1])
     config = _with_secret(config)
     claims = claim_ports(config, numbers)
@@ -89,7 +94,7 @@ def _with_secret(config: Config) -> Config:
 
 
 class Supervisor:
-    """Args: numbers: the processes that the settings ask for, and the surplus ones that still have a directory."""
+    """Args: numbers: see `process_numbers`."""
 
     def __init__(self, config: Config, numbers: list[int], lock: int) -> None:
         self._config = config

@@ -61,11 +61,11 @@ def log_startup_complete(config: Config) -> None:
         logger.info("Server startup complete")
 
 
-def join_signing_keys(files: Sequence[ConfEntry], root: Path) -> Path:
-    """One file with all public keys for tokens. Raises ConfigError."""
+def join_signing_keys(files: Sequence[ConfEntry], folder: Path) -> Path:
+    """One file with all public keys for tokens, which is made in `folder` if need be. Raises ConfigError."""
     if len(files) == 1:
         return Path(files[0].value)
-    joined = root / RUNTIME_DIRECTORY / "warren-signing-keys.pem"
+    joined = folder / "warren-signing-keys.pem"
     try:
         _replace(joined, "\n".join(read_text(Path(entry.value)) for entry in files))
     except (TextError, OSError) as error:

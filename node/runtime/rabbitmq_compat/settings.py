@@ -64,8 +64,12 @@ _ADVICE_BY_PATTERN: Final = {
 """By a pattern for `key=value`."""
 
 
-def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path("/")) -> Config:
+def load_settings(
+    file: Path | None, flags: Mapping[str, str], root: Path = Path("/"), *, scratch: Path | None = None
+) -> Config:
     """Build the settings of a node, as `node.config.settings.load` does, with RabbitMQ's below them.
+
+    With `scratch`, nothing is written outside that folder: a running node keeps its files, and none is prepared.
 
     Raises:
         ConfigError: one line that names the setting and where it was set.
@@ -75,7 +79,7 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     rabbitmq = sources.read_all(os.environ, root / "etc/rabbitmq") if is_image else _read_variables(own)
     if not is_image and not rabbitmq.entries:
         return own.with_notes(rabbitmq.notes)
-    config_of = partial(_translated_config, own, file=file, flags=flags, root=root)
+    config_of = partial(_translated_config, own, file=file, flags=flags, root=root, scratch=scratch)
     return config_of(_without_faulty_plugins(rabbitmq, config_of)).with_plugins(rabbitmq.plugins)
 
 
@@ -110,7 +114,13 @@ def _check_ports(config: Config, protocol: str) -> None:
 
 
 def _translated_config(
-    own: Config, rabbitmq: Sources, *, file: Path | None, flags: Mapping[str, str], root: Path
+    own: Config,
+    rabbitmq: Sources,
+    *,
+    file: Path | None,
+    flags: Mapping[str, str],
+    root: Path,
+    scratch: Path | None,
 ) -> Config:
     unusable: dict[str, str] = {}
     while True:  # once more for each of REMOTE_BACKENDS, at most
@@ -118,7 +128,9 @@ def _translated_config(
             translation = translate(
                 rabbitmq.entries, rabbitmq.plugins, processes=own.processes, unusable=unusable
             )
-            return _merged_config(own, rabbitmq, translation, file=file, flags=flags, root=root)
+            return _merged_config(
+                own, rabbitmq, translation, file=file, flags=flags, root=root, scratch=scratch
+            )
         except UnusableBackend as error:
             if error.backend in unusable:
                 raise
@@ -133,6 +145,7 @@ def _merged_config(
     file: Path | None,
     flags: Mapping[str, str],
     root: Path,
+    scratch: Path | None,
 ) -> Config:
     explicit = set(own.model_fields_set)
     notes, defaults = [*rabbitmq.notes, *translation.notes], {}
@@ -142,7 +155,7 @@ def _merged_config(
             if name in explicit and name not in flags and f"{ENV_PREFIX}{name.upper()}" not in os.environ:
                 explicit.remove(name)
                 notes.append(f"{file}: {name} has no effect in the image: set {ENV_PREFIX}{name.upper()}")
-        defaults = _image_defaults(own, explicit, translation, root, notes)
+        defaults = _image_defaults(own, explicit, translation, root, notes, scratch=scratch)
     if "rabbitmq_event_exchange" in rabbitmq.plugins:
         defaults["events_need_tag"] = "false"  # who enables the plugin shows events to all who may read them
     translated = {name: each for name, each in translation.settings.items() if name not in explicit}
@@ -193,12 +206,12 @@ def _read_variables(own: Config) -> Sources:
 
 
 def _image_defaults(
-    own: Config, explicit: set[str], translation: Keys, root: Path, notes: list[str]
+    own: Config, explicit: set[str], translation: Keys, root: Path, notes: list[str], *, scratch: Path | None
 ) -> dict[str, str]:
     """What the image sets where nobody else does. Adds to the notes, and corrects the translation."""
     data = own.data
     if "data" not in explicit:
-        data, on_volume = volume.choose_data_directory(root, os.environ)
+        data, on_volume = volume.choose_data_directory(root, os.environ, may_make=scratch is None)
         notes += on_volume
     notes += volume.notes_on_rabbitmq_data(root, os.environ)
     defaults = _IMAGE_ADDRESSES | {"data": str(data)}
@@ -220,7 +233,8 @@ def _image_defaults(
     if "definitions" in translation.settings or not own.peers:
         defaults["definitions_replace_guest"] = "true"
     if translation.signing_keys and "oauth_keys_file" not in explicit:
-        defaults["oauth_keys_file"] = str(image.join_signing_keys(translation.signing_keys, root))
+        folder = scratch or root / image.RUNTIME_DIRECTORY
+        defaults["oauth_keys_file"] = str(image.join_signing_keys(translation.signing_keys, folder))
     unnamed = root / "etc/rabbitmq/definitions.json"
     if "definitions" not in {*translation.settings, *explicit} and os.access(unnamed, os.F_OK):
         notes.append(

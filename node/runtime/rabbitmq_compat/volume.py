@@ -18,7 +18,9 @@ MAKE_DATA_PROGRAM = "usr/local/libexec/warren-make-data"
 """deploy/docker/make-data.c"""
 
 
-def choose_data_directory(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
+def choose_data_directory(
+    root: Path, environment: Mapping[str, str], *, may_make: bool = True
+) -> tuple[Path, list[str]]:
     """The data directory, and lines for the log."""
     own, home = root / "data", root / RABBITMQ_HOME
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
@@ -38,7 +40,7 @@ def choose_data_directory(root: Path, environment: Mapping[str, str]) -> tuple[P
         notes.append(
             f"the data stay in {own}, where they are: the volume at {candidates[0].parent} is not used"
         )
-    elif data.is_relative_to(home) and not _is_owned_by_user(data):
+    elif may_make and data.is_relative_to(home) and not _is_owned_by_user(data):
         _make(data, root)
     return data, notes
 

@@ -3,6 +3,7 @@
 import pytest
 
 from node.config.settings import ConfigError
+from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import IDENTITY_FILE, REMOTE_GUEST_MARKER
 from tests.runtime.rabbitmq_compat.conftest import Container
 
@@ -132,6 +133,20 @@ def test_signing_keys_are_joined(container: Container) -> None:
     joined = container.load(OAUTH + "".join(lines)).oauth_keys_file
     assert joined is not None
     assert joined.read_text() == "one\ntwo"
+
+
+def test_check_writes_only_into_its_scratch_folder(
+    container: Container, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lines = [f"auth_oauth2.signing_keys.{name} = {container.write(name, name)}\n" for name in ("one", "two")]
+    container.write("etc/rabbitmq/rabbitmq.conf", OAUTH + "".join(lines))
+    container.mount("var/lib/rabbitmq")
+    monkeypatch.setenv("WARREN_IN_IMAGE", "1")
+    scratch = container.write("scratch/empty", "").parent
+    before = set(container.root.rglob("*"))
+    config = load_settings(None, {}, container.root, scratch=scratch)
+    assert set(container.root.rglob("*")) - before == {config.oauth_keys_file}
+    assert config.oauth_keys_file in scratch.iterdir()
 
 
 def test_later_sources_win_and_warrens_own_win_over_all(container: Container) -> None:

@@ -1,0 +1,88 @@
+"""Tests the settings of a node with the code of a start, but binds no port, writes no file and asks no other node."""
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from itertools import combinations
+
+from node.config.addresses import Address
+from node.config.settings import Config
+from node.fatal_errors import ConfigError, StartupError
+from node.management.definitions.rehearsal import named_elsewhere, rehearse_import
+from node.management.definitions.section import InvalidDefinitions
+from node.net.sockets import resolve
+from node.runtime.load_definitions import DefinitionsFile
+from node.runtime.processes.shares import address_of, check_shares
+from node.runtime.processes.supervisor import needs_supervisor, process_numbers
+from node.runtime.protocols import configured_ports
+from node.runtime.standby.primary_client import PrimaryClient
+from node.runtime.startup import read_inputs
+from node.storage.data_directory import has_data, inspect_directory
+
+logger = logging.getLogger(__name__)
+
+
+def check_config(config: Config) -> None:
+    """Log what a start would warn of. Raises ConfigError for what would stop it, or could never work."""
+    for note in config.notes:
+        logger.warning("%s", note)
+    inputs = read_inputs(config)
+    if (alarm := inputs.tls.alarm()) and inputs.tls.peer_certificate is None:  # else it is logged already
+        logger.warning("%s", alarm)
+    if config.standby_of:
+        PrimaryClient(config)
+    _check_peers(config)
+    try:
+        inspect_directory(config)
+        _check_listeners(config)
+    except StartupError as error:
+        raise ConfigError(str(error)) from error
+    if inputs.definitions is not None:
+        _check_definitions(config, inputs.definitions)
+
+
+def _check_peers(config: Config) -> None:
+    for one, other in combinations(config.peers, 2):
+        if one.address == other.address:
+            raise ConfigError(f"peers: {one.name} and {other.name} have the same address, {one.address}")
+
+
+def _check_listeners(config: Config) -> None:
+    listeners = [(setting, address, resolve(address, setting)) for setting, address in _listeners(config)]
+    for (setting, one, own), (other_setting, other, others) in combinations(listeners, 2):
+        is_anywhere = one.is_wildcard or other.is_wildcard
+        if one.port == other.port and (is_anywhere or not set(own).isdisjoint(others)):
+            raise ConfigError(f"{setting} and {other_setting} have the same port, {one.port}: change one")
+
+
+def _listeners(config: Config) -> Iterator[tuple[str, Address]]:
+    yield from ((port.setting, address) for port, address in configured_ports(config))
+    for setting in ("http", "https", "metrics"):
+        if address := getattr(config, setting):
+            yield setting, address
+    if needs_supervisor(config):
+        numbers = process_numbers(config)
+        check_shares(config, numbers[-1])
+        for number in numbers:
+            yield f"cluster (process {number})", address_of(config, config.cluster, number)
+    elif config.cluster_secret:  # without one, the port stays closed
+        yield "cluster", config.cluster
+
+
+def _check_definitions(config: Config, file: DefinitionsFile) -> None:
+    """A start would go on without a file that it cannot import, but nobody wants that."""
+    vhosts, users = {"/", config.default_vhost}, {config.default_user}
+    if has_data(config.data) or not config.may_bootstrap or config.standby_of:
+        for kind, known in (("vhost", vhosts), ("user", users)):
+            for name in sorted(named_elsewhere(file.definitions, kind) - known):
+                logger.warning(
+                    "definitions: %s is imported only if the cluster has the %s %r", file.path, kind, name
+                )
+                known.add(name)
+    try:
+        plan = asyncio.run(rehearse_import(file.definitions, vhosts=vhosts, users=users))
+    except InvalidDefinitions as error:
+        raise ConfigError(f"definitions: {file.path} cannot be imported: {error}") from None
+    for label, remarks in (("left out", plan.left_out), ("no effect", plan.no_effect)):
+        for remark in remarks:
+            logger.warning("definitions: %s: %s: %s", label, remark.subject, remark.reason)

@@ -1,0 +1,138 @@
+"""`warren serve --check` finds what a start would refuse, and changes nothing."""
+
+import json
+import socket
+from pathlib import Path
+
+import pytest
+
+from cluster.roster import Formation
+from node.cli.main import main
+from node.config.settings import load
+from node.net.tls.ca import CertificateAuthority
+from node.storage.data_directory import claim
+
+pytestmark = pytest.mark.usefixtures("one_parser")
+SECRET = 'cluster_secret = "0123456789abcdef"\n'
+TLS = 'amqps = "127.0.0.1:5671"\ntls_certificate_file = "certs/n1.pem"\n'
+QUEUE = {"vhost": "shop", "name": "orders", "durable": True}
+
+
+@pytest.fixture(autouse=True)
+def _in_own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    ca = CertificateAuthority(Path("certs"))
+    for name in ("n1", "n2"):
+        ca.make(name, ["127.0.0.1"])
+    Path("junk").write_text("neither PEM nor JSON")
+
+
+def snapshot() -> dict[Path, int]:
+    return {path: path.stat().st_mtime_ns for path in Path().rglob("*")}
+
+
+def check(capsys: pytest.CaptureFixture[str], settings: str) -> tuple[int, str]:
+    Path("warren.toml").write_text(settings)
+    before = snapshot()
+    code = main(["serve", "--config", "warren.toml", "--check"])
+    assert snapshot() == before
+    return code, capsys.readouterr().err
+
+
+def with_definitions(definitions: object) -> str:
+    Path("definitions.json").write_text(json.dumps(definitions))
+    return 'definitions = "definitions.json"\n'
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        "",
+        f'{TLS}tls_key_file = "certs/n1.key"',
+        f'{SECRET}peers = "n1=127.0.0.1:7672,n2=127.0.0.1:7673"',
+        'amqp = "127.0.0.1:7672"',
+        'amqp = "127.0.0.2:15672"',
+        'processes = 2\nmemory_bytes_max = "1GiB"',
+    ],
+)
+def test_good_settings_pass_in_silence(settings: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert check(capsys, settings) == (0, "")
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [
+        ("shard = 1", "there is no setting 'shard'"),
+        ('cluster_secret_file = "absent"', "cannot read absent"),
+        (f'{TLS}tls_key_file = "certs/n2.key"', "n2.key"),
+        (f'{TLS}tls_key_file = "junk"', "junk"),
+        ('oauth_resource_server_id = "a"\noauth_keys_file = "junk"', "junk"),
+        ('standby_of = "https://a:b@127.0.0.1:1"\nstandby_ca_file = "junk"', "standby_ca_file"),
+        ('definitions = "junk"', "definitions: junk"),
+        (f'{SECRET}peers = "n2=127.0.0.1:1,n3=127.0.0.1:2"', "the name of this node"),
+        (f'{SECRET}peers = "n1=127.0.0.1:1,n2=127.0.0.1:1"', "n1 and n2 have the same address"),
+        ('mqtt = "0.0.0.0:5672"', "amqp and mqtt have the same port"),
+        (f'{SECRET}amqp = "127.0.0.1:7672"', "amqp and cluster have the same port"),
+        ('processes = 4\nmemory_bytes_max = "256MiB"', "processes: each needs"),
+        ('data = "junk"', "data directory junk"),
+    ],
+)
+def test_bad_settings_get_one_line_and_two(
+    settings: str, error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code, said = check(capsys, f"rejoin = true\n{settings}")
+    assert (code, said.count("\n")) == (2, 1)
+    assert error in said
+
+
+def test_it_works_beside_a_node_that_holds_port_and_data(capsys: pytest.CaptureFixture[str]) -> None:
+    directory = claim(load(None, {}))
+    try:
+        directory.write_identity("c1", Formation(("n1",), 1, 1))
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            assert check(capsys, f'amqp = "127.0.0.1:{taken.getsockname()[1]}"') == (0, "")
+        code, said = check(capsys, 'name = "n2"\ndata = "warren-data/n1"')
+    finally:
+        directory.close()
+    assert code == 2
+    assert "belongs to node 'n1'" in said
+
+
+@pytest.mark.parametrize(
+    ("definitions", "error"),
+    [
+        ({"queues": 5}, "queues must be a list"),
+        ({"users": 5}, "users must be a list"),
+        ({"queues": [{"vhost": "/", "name": 5}]}, "name must be a string"),
+        ({"queues": [QUEUE]}, "there is no vhost 'shop'"),
+    ],
+)
+def test_definitions_that_would_not_be_imported_are_bad(
+    definitions: object, error: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code, said = check(capsys, with_definitions(definitions))
+    assert code == 2
+    assert error in said
+
+
+def test_definitions_may_rely_on_the_settings(capsys: pytest.CaptureFixture[str]) -> None:
+    shovel = {"src-uri": "amqp://", "src-queue": "a", "dest-uri": "amqp://", "dest-queue": "b"}
+    definitions = {
+        "queues": [QUEUE],
+        "permissions": [{"vhost": "shop", "user": "anna", "configure": "", "read": "", "write": ""}],
+        "parameters": [{"vhost": "/", "component": "shovel", "name": "mover", "value": shovel}],
+    }
+    settings = 'default_vhost = "shop"\ndefault_user = "anna"\ndefault_password = "cups"\n'
+    assert check(capsys, settings + with_definitions(definitions)) == (0, "")
+
+
+def test_what_a_start_survives_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    definitions = {"queues": [QUEUE], "exchanges": [{"vhost": "/", "name": "odd", "type": "x-odd"}]}
+    code, said = check(
+        capsys, f'{SECRET}seeds = "127.0.0.1:1"\nrejoin = true\n{with_definitions(definitions)}'
+    )
+    retired, vhost, exchange = said.splitlines()
+    assert code == 0
+    assert "rejoin has no effect" in retired
+    assert "only if the cluster has the vhost 'shop'" in vhost
+    assert "left out" in exchange
