@@ -36,7 +36,7 @@ def refusal(capsys: pytest.CaptureFixture[str], line: str) -> str:
         ("backup restore", "`warren restore TARGET`"), ("backup restore /backups", "`warren restore TARGET`"),
         ("backup prune", "--keep"), ("backup help", "./help"), ("backup --url http://127.0.0.1:1 list", "./list"),
         ("keygen list", "./list"), ("certs renew", "`-- renew`"), ("certs list --directory here", "`-- list`"),
-        ("definitions export help", "./help"),
+        ("definitions export help", "./help"), ("debug-bundle create", "./create"),
     ],
 )  # fmt: skip
 def test_word_creates_nothing(line: str, remedy: str, capsys: pytest.CaptureFixture[str]) -> None:

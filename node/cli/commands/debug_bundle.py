@@ -14,6 +14,7 @@ from typing import Any
 import node
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
+from node.cli.command_words import WordGuard
 from node.cli.commands.doctor import get_from_new_node
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note, printable
@@ -38,6 +39,7 @@ def add_debug_bundle(commands: Commands) -> None:
     text = "gather what a bug report needs, without secrets or messages"
     parser = add_command(commands, "debug-bundle", _debug_bundle, text, "warren-debug.zip")
     parser.add_argument("file", type=Path, metavar="FILE", help="the zip file to write")
+    WordGuard("file").add_to(parser)
 
 
 class _Bundle:
