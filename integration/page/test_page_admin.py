@@ -26,6 +26,20 @@ def test_administrators_can_use_the_page(cluster: Cluster) -> None:
 
 @pytest.mark.timeout(300)
 @needs_browser
+def test_flood_is_stopped_despite_an_older_policy(cluster: Cluster) -> None:
+    """The form says that the older policy keeps the queue, and offers the policy that works."""
+    node = cluster.nodes[0]
+    node.api("PUT", "policies/%2F/house-rules", {"pattern": "", "definition": {"delivery-limit": 20}})
+    node.api("PUT", "queues/%2F/imports", {"durable": True, "arguments": {"delivery-rate": "1/s"}})
+    for _ in range(5):
+        node.api("POST", "exchanges/%2F/amq.default/publish", {**MESSAGE, "routing_key": "imports"})
+    run_scenario("policies", node)
+    get = {"count": 5, "ackmode": "ack_requeue_false", "encoding": "auto"}
+    assert len(node.api("POST", "queues/%2F/imports/get", get)) == 1
+
+
+@pytest.mark.timeout(300)
+@needs_browser
 def test_a_login_can_end_and_other_sites_can_do_nothing(cluster: Cluster) -> None:
     """What was typed is still there after the next login. Forms, scripts and frames of other sites fail."""
     run_scenario("security", cluster.nodes[0])

@@ -178,8 +178,16 @@ class ApiClient:
         )
         return self._parse(response, method, path) if response.body else None
 
+    def change_with_effects(self, method: str, *path: str, body: object = None) -> Any:
+        """Returns what `preview` does. A node before release 1.2 has only warnings, which this prints."""
+        response = self._request(method, path, body=body, query={"effects": "true"})
+        if response.status == 200 and response.body:
+            return self._parse(response, method, path)
+        _print_response_warnings(response)
+        return {}
+
     def preview(self, method: str, *path: str, body: object = None) -> Any:
-        """The warnings of a request, which is not made. It has its own path, so that no other broker makes it."""
+        """The effects of a request, which is not made. It has its own path, so that no other broker makes it."""
         path = ("dry-run", *path)
         return self._parse(self._request(method, path, body=body), method, path)
 

@@ -1,37 +1,35 @@
 """What a change of policies or of live arguments destroys or switches off, worked out before it is made.
 
-The records of the metadata resolve their settings under the proposed policies, so the rules of precedence are the real
-ones. Only what the change takes away counts: a limit that a queue keeps within drops nothing yet.
+Only what the change takes away counts: a limit that a queue keeps within drops nothing yet.
 """
 
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator
 from enum import StrEnum
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
 from node.broker.argument_conflicts import find_conflicts
-from node.broker.argument_tables import Arguments, decode_table, encode_table
+from node.broker.argument_tables import decode_table
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import FEDERATION_KEYS
-from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
-from node.broker.metadata.policies.policy import Policy, first_matching
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, rate_interval_ns
 from node.broker.queues.dedup_summary import IDS_MAX, IDS_WITH_WINDOW_MAX
-from node.broker.queues.replay.summary import HistorySummary
-from node.broker.regex.compiler import compile_pattern
+from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.broker.version import Capability
 from node.links.federation.upstreams import UPSTREAM, selected_members
+from node.management.effects.proposal import Record, noun_of
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
+from node.management.stats.streams import StreamStats
 from node.management.view.node import NodeView
 from node.system.cooperative import clear_cooperatively, yield_if_due
+from node.units import format_duration
 
-_NEW_POLICY_UID: Final = 1 << 64
-"""Above that of every stored policy: among equals, a new one ranks last."""
+EXPIRY_MARGIN_MS: Final = 5_000
+"""A message that is this close to a new limit of age may be gone by the time that the change is made."""
 
 
 class Effect(StrEnum):
@@ -58,51 +56,19 @@ class Consequence(NamedTuple):
         return f"{self.kind} {self.name!r} in the virtual host {self.vhost!r}: {self.reason}"
 
 
-@dataclass(slots=True)
-class ProposedChanges:
-    """Changes that are valid, and not made yet.
-
-    Args:
-        policies: by vhost, whether it is an operator policy, and name. None: it is deleted.
-        online: by queue, all its live arguments.
-    """
-
-    policies: dict[str, dict[tuple[bool, str], Policy | None]] = field(default_factory=dict)
-    online: dict[QueueRecord, Arguments] = field(default_factory=dict)
-
-    def set_policy(
-        self,
-        vhost: str,
-        name: str,
-        *,
-        pattern: str,
-        definition: Arguments,
-        apply_to: str,
-        priority: int,
-        is_operator: bool,
-    ) -> "ProposedChanges":
-        policies = self.policies.setdefault(vhost, {})
-        uid, automaton, table = (
-            _NEW_POLICY_UID + len(policies),
-            compile_pattern(pattern),
-            encode_table(definition),
-        )
-        policies[is_operator, name] = Policy(
-            uid, is_operator, vhost, name, pattern, automaton, apply_to, priority, table
-        )
-        return self
-
-
 _Finding = tuple[Effect, str]
 
 
 async def find_consequences(
-    view: NodeView, stats: ClusterStats | None, proposal: ProposedChanges
+    view: NodeView, stats: ClusterStats | None, pairs: Iterable[tuple[Record, Record]]
 ) -> list[Consequence]:
-    """It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages."""
+    """Of records as they are and as they would be.
+
+    It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages.
+    """
     found: list[Consequence] = []
     changed: list[tuple[QueueRecord, QueueRecord]] = []
-    async for before, after in _before_after_pairs(view.metadata, proposal):
+    for before, after in pairs:
         if before.policy is not after.policy:
             found += _to_consequences(before, after, _federation_findings(view.metadata, before, after))
         if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
@@ -110,7 +76,10 @@ async def find_consequences(
                 changed.append((before, after))
         elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
             found += _to_consequences(before, after, _exchange_findings(before, after))
-    reader = None if stats is None else await read_queues(stats, [before for before, _ in changed])
+        await yield_if_due()
+    reader = None
+    if stats is not None:
+        reader = await read_queues(stats, [before for before, _ in changed], has_books=True)
     for before, after in changed:
         held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
         found += _to_consequences(before, after, _queue_findings(view, before, after, held))
@@ -119,54 +88,12 @@ async def find_consequences(
     return found
 
 
-_Record = QueueRecord | ExchangeRecord
-
-
-async def _before_after_pairs(
-    metadata: MetadataMachine, proposal: ProposedChanges
-) -> AsyncIterator[tuple[_Record, _Record]]:
-    """Each queue and exchange that a changed policy matches or has matched, as it is and as it would be."""
-    for queue, online in proposal.online.items():
-        yield queue, replace(queue, online=encode_table(online))
-    for vhost, changes in proposal.policies.items():
-        if metadata.topology.exchange(vhost, "") is None:
-            continue  # an import has yet to add it
-        proposed = _proposed_policies(metadata, vhost, changes)
-        former = [
-            metadata.policies.get(vhost, name, is_operator=is_operator) for is_operator, name in changes
-        ]
-        touched = [policy for policy in (*former, *changes.values()) if policy is not None]
-        # A copy, because the metadata changes while this yields.
-        records: list[_Record] = [*metadata.topology.exchanges(vhost), *metadata.topology.queues(vhost)]
-        for record in records:
-            kind = record.type if isinstance(record, QueueRecord) else "exchange"
-            if record.policy_lookup is not None and first_matching(touched, kind, record.name):
-                proposed.has_storage_quota = record.policy_lookup.vhost_policies.has_storage_quota
-                yield record, replace(record, policy_lookup=PolicyLookup(proposed, kind, record.name))
-            await yield_if_due()
-
-
-def _proposed_policies(
-    metadata: MetadataMachine, vhost: str, changes: Mapping[tuple[bool, str], Policy | None]
-) -> VhostPolicies:
-    stored = chain(*[metadata.policies.in_vhost(vhost, is_operator=each) for each in (False, True)])
-    policies = {(policy.is_operator, policy.name): policy for policy in stored}
-    for key, policy in changes.items():
-        former = policies.pop(key, None)
-        if policy is not None:
-            policies[key] = policy if former is None else replace(policy, uid=former.uid)
-    proposed = VhostPolicies()
-    proposed.update(policies.values())
-    return proposed
-
-
-def _to_consequences(before: _Record, after: _Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
-    kind = "queue" if isinstance(before, QueueRecord) else "exchange"
+def _to_consequences(before: Record, after: Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
     for effect, text in findings:
         old, new, cause = before.policy, after.policy, ""
         if old is not None and new is not None and old.name != new.name:
             cause = f" (the policy {new.name!r} takes the place of {old.name!r})"
-        yield Consequence(kind, before.vhost, before.name, effect, text + cause)
+        yield Consequence(noun_of(before), before.vhost, before.name, effect, text + cause)
 
 
 def _exchange_findings(before: ExchangeRecord, after: ExchangeRecord) -> Iterator[_Finding]:
@@ -175,7 +102,7 @@ def _exchange_findings(before: ExchangeRecord, after: ExchangeRecord) -> Iterato
         yield Effect.DROPS_MESSAGES, text
 
 
-def _federation_findings(metadata: MetadataMachine, before: _Record, after: _Record) -> Iterator[_Finding]:
+def _federation_findings(metadata: MetadataMachine, before: Record, after: Record) -> Iterator[_Finding]:
     old, new = [{} if each.policy is None else each.policy.definition for each in (before, after)]
     if all(old.get(key) in (None, new.get(key)) for key in FEDERATION_KEYS):
         return
@@ -187,7 +114,8 @@ def _federation_findings(metadata: MetadataMachine, before: _Record, after: _Rec
         if selected_members(metadata, vhost, old, name) and not selected_members(metadata, vhost, new, name)
     ]
     if lost or all(key not in new for key in FEDERATION_KEYS):
-        yield Effect.ENDS_FEDERATION, federation_end_text(lost, has_buffer=isinstance(before, ExchangeRecord))
+        has_buffer = bool(lost) and isinstance(before, ExchangeRecord)
+        yield Effect.ENDS_FEDERATION, federation_end_text(lost, has_buffer=has_buffer)
 
 
 def federation_end_text(upstreams: Iterable[str], *, has_buffer: bool) -> str:
@@ -200,19 +128,22 @@ def _queue_findings(
     view: NodeView, before: QueueRecord, after: QueueRecord, held: QueueStats | None
 ) -> Iterator[_Finding]:
     """`held`: None if that is not known."""
-    old, new = before.settings, after.settings
+    old, new, queued = before.settings, after.settings, held and _without_replay(held)
     exchange = new.dead_letter_exchange
     has_target = exchange is not None and view.metadata.topology.exchange(after.vhost, exchange) is not None
-    fate = "dead-lettered" if has_target else "dropped"
+    is_kept = has_target or (new.dead_letters and new.holds_unrouted_dead_letters)
+    fate, now_ms = "dead-lettered" if is_kept else "dropped", view.cluster_ms()
     for text in chain(
-        _length_warnings(old, new, held, fate),
-        _age_warnings(old, new, held, fate),
+        _length_warnings(old, new, queued, fate),
+        _age_warnings(old, new, queued, fate, now_ms),
+        _failure_warnings(old, new, held, fate),
+        _expiry_warnings(old, new, held),
         _dead_letter_warnings(old, new, held, has_target=has_target),
     ):
         yield Effect.DROPS_MESSAGES, text
     if not before.exclusive:
         outlasts = view.has_version(before.group, Capability.LASTING_HISTORY)
-        yield from _retention_findings(old, new, held, outlasts=outlasts)
+        yield from _retention_findings(old, new, held, now_ms, outlasts=outlasts)
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"
     elif (old.priority_max or old.has_quorum_priorities) and new.key_by:
@@ -220,6 +151,14 @@ def _queue_findings(
     yield from _conflict_findings(before, after)
     yield from _throttle_findings(old, new, fate)
     yield from _dedup_findings(old, new)
+
+
+def _without_replay(held: QueueStats) -> QueueStats:
+    """What a replay has yet to deliver counts as ready, but no limit of the queue drops it."""
+    replay = read_row(HistorySummary, held.retained).replay
+    if not (replay and (progress := read_row(ReplayProgress, replay)).state == "running"):
+        return held
+    return held._replace(ready=max(held.ready - progress.remaining, 0), size_bytes=None, ready_bytes=None)
 
 
 def _conflict_findings(before: QueueRecord, after: QueueRecord) -> Iterator[_Finding]:
@@ -292,36 +231,59 @@ def _length_warnings(old: Settings, new: Settings, held: QueueStats | None, fate
     is_lower = _is_limit_lowered(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
     if is_lower and new.bytes_max < NEVER_REACHED_BYTES and (held is None or held.ready):
         limit = f"max-length-bytes {new.bytes_max:,}"
-        if held is None or held.size_bytes is None:
-            yield (
-                f"{limit}: its size is not known, and any messages beyond that are "
-                f"{fate}{_message_count_suffix(held)}"
-            )
-        elif held.size_bytes > new.bytes_max:
-            yield f"{limit}: it has {held.size_bytes:,} bytes, so its oldest messages are {fate} at once"
+        # Only ready messages count. An older release does not tell their part of the size.
+        size_bytes = held and (held.size_bytes if held.ready_bytes is None else held.ready_bytes)
+        if size_bytes is None:
+            yield f"{limit}: its size is not known, and any messages beyond that are {fate}"
+        elif size_bytes > new.bytes_max:
+            yield f"{limit}: it has {size_bytes:,} bytes, so its oldest messages are {fate} at once"
 
 
-def _age_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
-    has_messages = held is None or held.ready + held.unacked + held.delayed > 0
-    if has_messages and _is_limit_lowered(old.ttl_ms, new.ttl_ms):
-        yield (
-            f"message-ttl {new.ttl_ms:,}: messages that have waited for so many ms are "
-            f"{fate}{_message_count_suffix(held)}"
+def _age_warnings(
+    old: Settings, new: Settings, held: QueueStats | None, fate: str, now_ms: int
+) -> Iterator[str]:
+    if held is not None and not held.ready:
+        return
+    if _is_limit_lowered(old.ttl_ms, new.ttl_ms):
+        oldest_ms = held and held.oldest_s and held.oldest_s * 1000
+        yield from _outlived(
+            f"message-ttl {new.ttl_ms:,}", new.ttl_ms, oldest_ms, now_ms, f"messages are {fate}"
         )
-    if has_messages and _is_limit_lowered(old.delivery_limit, new.delivery_limit):
-        yield (
-            f"delivery-limit {new.delivery_limit:,}: messages that have failed more often are "
-            f"{fate}{_message_count_suffix(held)}"
+    if new.is_stream and _is_limit_lowered(old.retention_ms or -1, new.retention_ms or -1):
+        oldest_ms = held and read_row(StreamStats, held.stream).first_ms
+        yield from _outlived(
+            f"max-age {new.max_age}", new.retention_ms, oldest_ms, now_ms, "messages are dropped"
         )
-    is_shorter = _is_limit_lowered(old.retention_ms or -1, new.retention_ms or -1)
-    if has_messages and new.is_stream and is_shorter:
-        yield f"max-age {new.max_age}: older messages are dropped{_message_count_suffix(held)}"
-    has_any = held is None or has_messages or held.dead_letters or _history_count(held)
-    if has_any and _is_limit_lowered(old.expires_ms or -1, new.expires_ms or -1):
-        yield (
-            f"expires {new.expires_ms:,}: unused for so many ms, it is deleted with its "
-            f"messages{_message_count_suffix(held)}"
-        )
+
+
+def _outlived(limit: str, limit_ms: int, oldest_ms: int | None, now_ms: int, loss: str) -> Iterator[str]:
+    """The warning for a new limit of age, unless the oldest message is known to be within it."""
+    if not oldest_ms:
+        yield f"{limit}: any older {loss}"
+    elif (age := max(now_ms - oldest_ms, 0)) + EXPIRY_MARGIN_MS >= limit_ms:
+        yield f"{limit}: older {loss}, and the oldest has an age of {format_duration(age // 1000 * 1000)}"
+
+
+def _failure_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+    if not _is_limit_lowered(old.delivery_limit, new.delivery_limit) or (held is not None and not held.ready):
+        return
+    limit = f"delivery-limit {new.delivery_limit:,}"
+    if held is None or held.failures_max is None:
+        yield f"{limit}: any messages that have already failed more often are {fate}"
+    elif held.failures_max > new.delivery_limit:
+        yield f"{limit}: some messages have already failed more often, and are {fate} at once"
+
+
+def _expiry_warnings(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[str]:
+    """A queue with a consumer is in use."""
+    if not _is_limit_lowered(old.expires_ms or -1, new.expires_ms or -1):
+        return
+    text = f"expires {new.expires_ms:,}: unless it is used within {format_duration(new.expires_ms)}, it is deleted with"
+    if held is None:
+        yield f"{text} any messages"
+    elif not held.consumers:
+        count = held.ready + held.unacked + held.delayed + held.dead_letters + _history_count(held)
+        yield from [f"{text} its messages; it has {count:,}"] if count else ()
 
 
 def _dead_letter_warnings(
@@ -341,7 +303,7 @@ def _dead_letter_warnings(
 
 
 def _retention_findings(
-    old: Settings, new: Settings, held: QueueStats | None, *, outlasts: bool
+    old: Settings, new: Settings, held: QueueStats | None, now_ms: int, *, outlasts: bool
 ) -> Iterator[_Finding]:
     """`outlasts`: the history stays when its setting ends."""
     count = None if held is None else _history_count(held)
@@ -352,10 +314,23 @@ def _retention_findings(
         text = "retain-acked ends: acknowledged messages are no longer retained"
         yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
     elif has_history and new.retain_acked and _is_limit_lowered(old.retention_ms or -1, new.retention_ms):
-        yield Effect.DROPS_MESSAGES, f"retain-acked {new.retain_acked}: older ones of {retained} are dropped"
-    if has_history and _is_limit_lowered(old.history_bytes_max, new.history_bytes_max):
+        limit, oldest_ms = (
+            f"retain-acked {new.retain_acked}",
+            held and read_row(HistorySummary, held.retained).oldest_ms,
+        )
+        for text in _outlived(limit, new.retention_ms, oldest_ms, now_ms, f"ones of {retained} are dropped"):
+            yield Effect.DROPS_MESSAGES, text
+    is_lower = _is_limit_lowered(old.history_bytes_max, new.history_bytes_max)
+    if has_history and is_lower and not (held is not None and _history_fits(held, new.history_bytes_max)):
         limit = f"retain-acked-bytes {new.history_bytes_max:,}"
         yield Effect.DROPS_MESSAGES, f"{limit}: the oldest of {retained} are dropped if they exceed that"
+
+
+def _history_fits(held: QueueStats, bytes_max: int) -> bool:
+    """False also if that is not known. What a replay has yet to deliver counts as ready, and is retained too."""
+    is_replayed = read_row(HistorySummary, held.retained).replay is not None
+    waiting_bytes = 0 if is_replayed else (held.ready_bytes or 0) + (held.unacked_bytes or 0)
+    return held.size_bytes is not None and held.size_bytes - waiting_bytes <= bytes_max
 
 
 def _is_limit_lowered(old: int, new: int) -> bool:
@@ -369,10 +344,6 @@ def has_length_limit(settings: Settings) -> bool:
 
 def _history_count(held: QueueStats) -> int:
     return read_row(HistorySummary, held.retained).messages
-
-
-def _message_count_suffix(held: QueueStats | None) -> str:
-    return "" if held is None else f"; it has {held.ready + held.unacked + held.delayed:,}"
 
 
 def show_consequences(consequences: Iterable[Consequence]) -> Iterator[dict[str, Any]]:

@@ -117,12 +117,9 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await page.locator(".field", { has: ttl }).getByText("= 60 minutes").waitFor();
   await page.getByText('"an hour" is not').waitFor({ state: "detached" });
   await page.getByRole("button", { name: "Preview" }).click();
-  await page.getByRole("group", { name: "Warnings: 1" }).getByText("message-ttl 3,600,000").waitFor();
+  await page.getByRole("group", { name: "Queues and exchanges that change: 1" }).getByText("message-ttl: none → 3600000").waitFor();
   await checkPage("new-policy");
   await page.getByRole("button", { name: "Save" }).click();
-  await page.getByRole("dialog").getByText("message-ttl 3,600,000").waitFor();
-  await checkPage("policy-warning");
-  await page.getByRole("dialog").getByRole("button", { name: "Make the change" }).click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   await page.getByRole("link", { name: "Policies", exact: true }).click();
   await page.getByText("message-ttl: 3600000").waitFor();
@@ -182,7 +179,7 @@ test("an import shows what would change, and then changes it", async () => {
   await numbers.waitFor();
   const status = (await numbers.locator("dd").allTextContents()).map(Number);
   assert.deepEqual([status[0], status[1], status[3]], [3, 1, 1]);
-  await page.getByRole("group", { name: "Warnings: 1" }).getByText("message-ttl 3,600,000").waitFor();
+  await page.getByRole("group", { name: "Queues and exchanges that change: 1" }).getByText("message-ttl: none → 3600000").waitFor();
   await page.getByText("src-uri is required").waitFor();
   await page.getByText('unsupported queue type').waitFor();
   await checkPage("import");

@@ -76,8 +76,8 @@ def test_default_user_logs_in_within_the_container_of_a_node(
         (
             "policies set short ^t message-ttl=60000 --apply-to queues --operator",
             (
-                'PUT /api/operator-policies/%2F/short {"pattern": "^t", "definition": {"message-ttl": 60000}, '
-                '"apply-to": "queues", "priority": 0}'
+                'PUT /api/operator-policies/%2F/short?effects=true {"pattern": "^t", '
+                '"definition": {"message-ttl": 60000}, "apply-to": "queues", "priority": 0}'
             ),
         ),
         ("limits set max-queues=9 --vhost shop", 'PUT /api/vhost-limits/shop/max-queues {"value": 9}'),

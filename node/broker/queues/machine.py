@@ -421,6 +421,10 @@ class QueueMachine:
             for uid in self._engine.id_timers.queues_evicting_early
         )
 
+    def failures_max(self, uid: int) -> int | None:
+        queue = self._queues.get(uid)
+        return queue.failures_max() if queue is not None else None
+
     def priority_counts(self, uid: int) -> list[tuple[int, int]] | None:
         queue = self._queues.get(uid)
         return (

@@ -11,6 +11,7 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.command_words import WordGuard
+from node.cli.effects import describe_effects
 from node.cli.http_client import RequestError
 from node.cli.output import format_cell, print_line, print_note, show_json, table
 from node.cli.split_definitions import SECTION_ORDER, split_definitions
@@ -80,7 +81,7 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         plan = _dry_run_import(api, options, part) if needs_plan else None
         remarks = api.post(*_api_path(options), body=part, **query) or plan or {}
         left_out += remarks.get("left_out", ())
-        for text in describe_remarks(remarks):
+        for text in (*describe_remarks(remarks), *describe_effects(remarks, is_preview=False)):
             print_note(text)
     print_line(f"imported: {_describe_counts(definitions, left_out)}")
 
@@ -128,6 +129,8 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
         print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
     else:
         print_line("nothing would change")
+    for text in describe_effects(plan, is_preview=True):
+        print_note(text)
 
 
 def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:

@@ -23,6 +23,7 @@ from node.cli.listing import show
 from node.cli.moves import describe_progress
 from node.cli.output import Item, print_line, print_note, print_warnings, show_item, show_json
 from node.cli.progress_line import ProgressLine
+from node.cli.quantities import print_meanings
 from node.cli.times import format_local_time, format_span
 from node.fatal_errors import ConfigError
 
@@ -135,6 +136,7 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     }
     is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
     print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
+    print_meanings(dict(options.argument))
 
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:

@@ -5,7 +5,7 @@ import datetime as dt
 
 from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import Commands, add_command, add_json, add_name_completer
-from node.cli.changes import apply_or_preview
+from node.cli.changes import apply_change
 from node.cli.http_client import RequestError
 from node.cli.listing import show
 from node.cli.output import Item, print_line, print_note, show_json, show_list
@@ -80,9 +80,9 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
                 "a rule chooses messages before they are routed: use --exchange and --key, not --queue"
             )
         done = f"rule {options.follow} follows messages for {format_span(options.seconds or 600)}"
-        apply_or_preview(api, options, "PUT", *path, options.follow, body=rule, done=done)
+        apply_change(api, "PUT", *path, options.follow, body=rule, done=done)
     elif options.end is not None:
-        apply_or_preview(api, options, "DELETE", *path, options.end, done=f"rule {options.end} ended")
+        apply_change(api, "DELETE", *path, options.end, done=f"rule {options.end} ended")
     elif options.rules:
         rules = [each for each in api.get("trace", "rules") if options.vhost in (None, each["vhost"])]
         show(options, rules, _RULE_COLUMNS, of="rules", derived=_rule_cells)

@@ -27,7 +27,7 @@ from node.management.definitions.policies import (
 from node.management.definitions.rabbitmq_policies import quorum_compat_arguments
 from node.management.definitions.section import Entity, Section
 from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
-from node.management.definitions.warnings import find_warnings
+from node.management.definitions.warnings import outcome_of_import
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
 from node.management.stats.cluster import ClusterStats
@@ -117,7 +117,7 @@ class Definitions:
             }
         await keep_rules_of_source(metadata, definitions, vhost)
         plan = await make_plan(metadata, self._sections, definitions, vhost)
-        plan.warnings.extend(await find_warnings(self._view, stats, plan, definitions))
+        plan.outcome = await outcome_of_import(self._view, stats, plan, definitions)
         return plan
 
 

@@ -25,7 +25,11 @@ async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | 
     await _log(plan.no_effect, "no effect", logged_max)
     warnings = await map_cooperatively(
         lambda each: Remark({"kind": each.kind, "vhost": each.vhost, "name": each.name}, each.reason),
-        plan.warnings,
+        plan.outcome.warnings,
+    )
+    warnings += await map_cooperatively(
+        lambda each: Remark({"kind": each.kind, "vhost": each.vhost, "name": each.names[0]}, each.reason),
+        plan.outcome.overridden,
     )
     await _log(warnings, "warning", logged_max)
     count = sum(await map_cooperatively(lambda step: len(step.commands), plan.steps))

@@ -14,7 +14,6 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour, Capability
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
-from node.management.consequences import Consequence, show_consequences
 from node.management.definitions.files import REPEATED_KEYS_FIELD
 from node.management.definitions.section import (
     Entity,
@@ -26,6 +25,7 @@ from node.management.definitions.section import (
     is_empty,
     without_encoded_tables,
 )
+from node.management.effects.outcome import Outcome
 from node.management.interfaces import Command
 from node.system.cooperative import drain, is_yield_due, map_cooperatively, yield_to_loop
 
@@ -66,21 +66,21 @@ class Remark(NamedTuple):
         return {**self.names, "reason": self.reason}
 
 
-@dataclass(slots=True, frozen=True)
+@dataclass(slots=True)
 class ImportPlan:
     """The steps of an import, in order, and its remarks.
 
     Args:
         left_out: entities and sections that are skipped.
         no_effect: entities that are imported or exist already, but are wholly or partly without effect.
-        warnings: what the steps drop or switch off, and what they do otherwise than on RabbitMQ.
+        outcome: of its policies. The warnings also say what the steps do otherwise than on RabbitMQ.
         same: how many entities are unchanged, by section title.
     """
 
     steps: list[ImportStep] = field(default_factory=list)
     left_out: list[Remark] = field(default_factory=list)
     no_effect: list[Remark] = field(default_factory=list)
-    warnings: list[Consequence] = field(default_factory=list)
+    outcome: Outcome = field(default_factory=Outcome)
     same: Counter[str] = field(default_factory=Counter)
 
     async def version(self) -> Behaviour:
@@ -105,9 +105,11 @@ class ImportPlan:
         }
 
     def show_remarks(self) -> Entity:
-        """What is left out, what has no effect, and any warnings, in JSON. The lists are iterators."""
+        """What is left out, what has no effect, and any outcome, in JSON. The lists are iterators."""
         remarks = {"left_out": map(Remark.show, self.left_out), "no_effect": map(Remark.show, self.no_effect)}
-        return {**remarks, "warnings": show_consequences(self.warnings)} if self.warnings else remarks
+        shown = self.outcome.show()
+        filled = [key for key in ("warnings", "changed", "overridden") if getattr(self.outcome, key)]
+        return remarks | {key: shown[key] for key in filled}
 
 
 def _identity_fields(section: Section, entity: Entity) -> Entity:

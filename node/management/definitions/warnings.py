@@ -1,19 +1,26 @@
-"""The warnings of an import: what its policies drop or switch off, and where queues would not act as on RabbitMQ."""
+"""The outcome of an import: what its policies do to queues, and where queues would not act as on RabbitMQ."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
-from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, UNLIMITED_RETURNS, parse_boolean
+from node.broker.argument_tables import encode_table, intern_table
+from node.broker.metadata.records import QueueRecord
+from node.broker.queue_arguments import (
+    DEDUPLICATION_ARGUMENT,
+    OLD_QUEUE_VERSION,
+    UNLIMITED_RETURNS,
+    parse_boolean,
+)
 from node.links.federation.upstreams import UPSTREAM_SET
 from node.management.consequences import (
     Consequence,
     Effect,
-    ProposedChanges,
     federation_end_text,
-    find_consequences,
 )
-from node.management.definitions.files import ONLINE_ARGUMENTS_FIELD
+from node.management.definitions.field_tables import exact_table
+from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.plan import ImportPlan, ImportStep
 from node.management.definitions.policies import (
     OPERATOR_POLICY,
@@ -31,14 +38,16 @@ from node.management.definitions.rabbitmq_policies import (
 )
 from node.management.definitions.section import Entity
 from node.management.definitions.topology import QueueSection
+from node.management.effects.outcome import Outcome, find_outcome
+from node.management.effects.proposal import ProposedChanges
 from node.management.stats.cluster import ClusterStats
 from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 
-async def find_warnings(
+async def outcome_of_import(
     view: NodeView, stats: ClusterStats | None, plan: ImportPlan, header: Mapping[str, Any]
-) -> list[Consequence]:
+) -> Outcome:
     """`header`: the fields of the file that describe its source. Without a product, it may be meant for RabbitMQ."""
     product, major = header.get("product_name"), major_of(header.get("rabbitmq_version"))
     are_nacks_free = product != "Warren" and UNLIMITED_RETURNS in quorum_compat_arguments(
@@ -76,7 +85,25 @@ async def find_warnings(
             _quorum_defaults_warning(vhost, count, are_nacks_free=are_nacks_free)
             for vhost, count in quorum_queues.items()
         ]
-    return await find_consequences(view, stats, proposal) + found
+    await _add_new_queues(plan, proposal)
+    outcome = await find_outcome(view, stats, proposal)
+    outcome.warnings += found
+    return outcome
+
+
+async def _add_new_queues(plan: ImportPlan, proposal: ProposedChanges) -> None:
+    """An older policy may hide one of the file from the queue that comes with it."""
+    for step in plan.steps if proposal.policies else ():
+        entity = step.entity
+        if isinstance(step.section, QueueSection) and entity["vhost"] in proposal.policies:
+            record = QueueRecord(
+                0, entity["vhost"], entity["name"], 0, entity["durable"], entity["auto_delete"],
+                intern_table(encode_table(exact_table(entity, "arguments"))),
+            )  # fmt: skip
+            if BEFORE_1_1_FIELD in entity:
+                record = replace(record, declared_in=OLD_QUEUE_VERSION)
+            proposal.new_queues.setdefault(record.vhost, []).append(record)
+        await yield_if_due()
 
 
 def _policy_of(step: ImportStep) -> Entity | None:

@@ -3,14 +3,20 @@
 It starts from `QueueRecord.effective_arguments`, which is what the queue's shard gets.
 """
 
-from collections.abc import Iterator
+from collections.abc import Hashable, Iterator
 from typing import Any, Final, NamedTuple
 
 from node.broker.argument_conflicts import find_conflicts
 from node.broker.argument_tables import EMPTY, Arguments, decode_table
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS, settings_with_sources
-from node.broker.metadata.records import QueueRecord
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS, Settings
+from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.queue_arguments import (
+    LIMIT_SORT_KEYS,
+    QUEUE_ARGUMENTS,
+    STREAM_SETTINGS,
+    Settings,
+    parse_boolean,
+)
 from node.management.effects.names import is_known_from_rabbitmq, nearest_argument, unsupported_reason
 
 DORMANT_ARGUMENT_TEXT: Final = (
@@ -29,6 +35,7 @@ class Setting(NamedTuple):
         policy: the name of that policy.
         no_effect: why it does nothing. Empty: it is in force.
         suggestion: the argument that may have been meant.
+        overrides: the other values that the queue was given for it.
     """
 
     name: str
@@ -37,36 +44,80 @@ class Setting(NamedTuple):
     policy: str | None = None
     no_effect: str = ""
     suggestion: str | None = None
+    overrides: tuple["Setting", ...] = ()
 
 
-class QueueSettings(NamedTuple):
+class EntitySettings(NamedTuple):
     """`in_force` has the keys of policies. `ignored` are the values that do nothing, though none overrides them."""
 
     in_force: dict[str, Setting]
     ignored: list[Setting]
 
 
-def settings_in_force(record: QueueRecord) -> QueueSettings:
+def settings_in_force(record: QueueRecord | ExchangeRecord) -> EntitySettings:
+    return _settings_of_queue(record) if isinstance(record, QueueRecord) else _settings_of_exchange(record)
+
+
+def profile_of(record: QueueRecord | ExchangeRecord) -> Hashable:
+    """Records with the same profile have the same settings, from the same policies."""
+    pair = record.policy_lookup.policies if record.policy_lookup is not None else ()
+    policies = [each and (each.name, each.priority, each.table) for each in pair]
+    if isinstance(record, ExchangeRecord):
+        return record.vhost, repr(record.arguments.get(ALTERNATE)), *policies
+    return record.vhost, record.table, record.online, record.declared_in, record.exclusive, *policies
+
+
+def is_same_value(key: str, one: Any, other: Any) -> bool:
+    """Whether two values of a setting mean the same, as 60/m and 1/s do."""
+    row = QUEUE_ARGUMENTS.get(f"x-{key}")
+    if row is None or one == other:
+        return bool(one == other)
+    if row.values.kind == "boolean":
+        return parse_boolean(one) == parse_boolean(other)
+    rank = row.values.rank
+    return rank(one) == rank(other) and (rank(one) is not None or row.name in LIMIT_SORT_KEYS)
+
+
+def _settings_of_exchange(record: ExchangeRecord) -> EntitySettings:
+    found, policy = EntitySettings({}, []), record.policy
+    for key, value in policy.definition.items() if policy is not None else ():
+        setting = Setting(key, value, "policy", policy.name if policy is not None else None)
+        if key in (ALTERNATE, *FEDERATION_KEYS):
+            found.in_force[key] = setting
+        else:
+            found.ignored.append(setting._replace(no_effect="only queues have it"))
+    if record.arguments.get(ALTERNATE) is not None:
+        found.in_force[ALTERNATE] = Setting(ALTERNATE, record.alternate, "argument")
+    return found
+
+
+def _settings_of_queue(record: QueueRecord) -> EntitySettings:
     policies = {"operator_policy": record.operator_policy, "policy": record.policy}
     tables = [each.table if each is not None else EMPTY for each in policies.values()]
     names = {source: each.name for source, each in policies.items() if each is not None}
     given = settings_with_sources(record.table_without_dormant, record.online, *tables)
     effective, settings = decode_table(record.effective_arguments), record.settings
     conflicts = {conflict.loser: conflict.advice for conflict in find_conflicts(effective)}
-    found = QueueSettings({}, [])
-    for name, (value, source) in given.items():
+    found = EntitySettings({}, [])
+    for name, values in given.items():
         key = name.removeprefix("x-")
-        setting = Setting(key if source in names else name, value, source, names.get(source))
-        if source in names and key in FEDERATION_KEYS:
+        setting, *others = [
+            Setting(key if source in names else name, value, source, names.get(source))
+            for value, source in values
+        ]
+        if setting.policy is not None and key in FEDERATION_KEYS:
             found.in_force[key] = setting
         elif name not in QUEUE_ARGUMENTS:
             found.ignored.append(_unknown(setting, may_suggest=len(found.ignored) < SUGGESTIONS_MAX))
         elif reason := conflicts.get(name) or next(_reasons(name, record, effective, settings), ""):
             found.ignored.append(setting._replace(no_effect=reason))
         else:
-            found.in_force[key] = setting
+            lost = [each for each in others if not is_same_value(key, each.value, setting.value)]
+            found.in_force[key] = setting._replace(overrides=tuple(lost))
     if settings.has_unlimited_returns and "unlimited-returns" not in found.in_force:
-        implied = found.in_force["delayed-retry-type"]._replace(name="unlimited-returns", value=True)
+        implied = found.in_force["delayed-retry-type"]._replace(
+            name="unlimited-returns", value=True, overrides=()
+        )
         found.in_force[implied.name] = implied
     found.ignored.extend(
         Setting(name, value, "argument", no_effect=DORMANT_ARGUMENT_TEXT)
@@ -134,7 +185,18 @@ def show_settings(record: QueueRecord) -> dict[str, Any]:
 
 def _show(setting: Setting) -> dict[str, Any]:
     shown = {"value": setting.value, "source": setting.source, "policy": setting.policy}
+    if setting.overrides:
+        shown["overrides"] = [_show(each) for each in setting.overrides]
     return shown | {"no_effect": setting.no_effect} if setting.no_effect else shown
+
+
+def show_hidden_policies(record: QueueRecord) -> list[dict[str, str]]:
+    """Those that could apply to a queue, but rank below the one that does."""
+    return [
+        {"source": "operator_policy" if policy.is_operator else "policy", "policy": policy.name}
+        for ranked in (record.policy_lookup.vhost_policies.ranked if record.policy_lookup is not None else ())
+        for policy in [each for each in ranked if each.applies_to(record.type, record.name)][1:]
+    ]
 
 
 def has_misspelled_argument(record: QueueRecord) -> bool:

@@ -38,6 +38,7 @@ class QueueStats(NamedTuple):
         books: see `BooksSummary`. They are read only for the queues that are shown.
         priorities: see `count_by_priority`. They are read with the books.
         dedup: see `DedupSummary`.
+        failures_max: see `Queue.failures_max`. It is read with the books. None: it is not known.
         held_by, fairness: see `read_hold_reason` and `FairSummary`.
     """
 
@@ -66,6 +67,7 @@ class QueueStats(NamedTuple):
     dedup: Sequence[Any] | None = None
     unique_ids: int = 0
     priorities: Sequence[Sequence[int]] | None = None
+    failures_max: int | None = None
 
 
 IDLE_QUEUE_STATS: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
@@ -115,6 +117,7 @@ def read_queue_stats(
         books=books,
         dedup=machine.dedup_ids(uid),
         priorities=(machine.priority_counts(uid) or None) if has_books else None,
+        failures_max=machine.failures_max(uid) if has_books else None,
     )
 
 

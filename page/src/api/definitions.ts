@@ -1,6 +1,6 @@
 /** Export and import of definitions. */
 import { fetchResponse, request } from "./client";
-import type { Warning } from "./warnings";
+import type { Effects } from "./effects";
 
 export type Entity = Record<string, unknown>;
 
@@ -19,11 +19,9 @@ export interface ImportWarning extends Entity {
 }
 
 /** Entries of a file that are skipped or have no effect. Older nodes send only `left_out`. */
-export interface ImportWarnings {
+export interface ImportWarnings extends Effects {
   left_out: ImportWarning[];
   no_effect?: ImportWarning[];
-  /** What the import drops or switches off. */
-  warnings?: Warning[];
 }
 
 /** What an import would do. */

@@ -1,7 +1,7 @@
 /** Policies and operator policies. */
 import { request } from "./client";
 import { listOf } from "./lists";
-import { dryRun, type Warning } from "./warnings";
+import { dryRun, type Effects } from "./effects";
 
 export type PolicyKind = "policies" | "operator-policies";
 
@@ -30,11 +30,11 @@ export function putPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<key
   return request([kind, String(vhost), String(name)], { method: "PUT", body: rest });
 }
 
-export function previewPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<Warning[]> {
+export function previewPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<Effects> {
   return dryRun([kind, String(vhost), String(name)], { method: "PUT", body: rest });
 }
 
-export function previewDeletion(kind: PolicyKind, { vhost, name }: Policy): Promise<Warning[]> {
+export function previewDeletion(kind: PolicyKind, { vhost, name }: Policy): Promise<Effects> {
   return dryRun([kind, vhost, name], { method: "DELETE" });
 }
 

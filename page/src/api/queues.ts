@@ -2,7 +2,7 @@
 import { request } from "./client";
 import { listOf, type ListPage } from "./lists";
 import type { Latencies, MessageStats } from "./stats";
-import { dryRun, type Warning } from "./warnings";
+import { dryRun, type Effects } from "./effects";
 
 export interface Queue extends Latencies {
   name: string;
@@ -18,6 +18,10 @@ export interface Queue extends Latencies {
   arguments: Record<string, unknown>;
   /** The effective settings and their sources. Absent in lists. */
   settings: Record<string, QueueSetting>;
+  /** Its arguments without effect. Nodes before release 1.2 lack this and `hidden_policies`. */
+  ignored_arguments?: { name: string; value: unknown; reason: string }[];
+  /** Those that match it, but rank below the one that applies. */
+  hidden_policies?: { source: "policy" | "operator_policy"; policy: string }[];
   messages?: number;
   message_bytes?: number;
   messages_ready?: number;
@@ -119,6 +123,8 @@ export interface QueueSetting {
   policy: string | null;
   /** Why it is dormant, or loses to another setting. */
   no_effect?: string;
+  /** The other values that its sources have for it. */
+  overrides?: QueueSetting[];
 }
 
 export interface Consumer {
@@ -196,7 +202,7 @@ export function changeQueue({ vhost, name }: Queue, args: Record<string, unknown
   return request(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
 }
 
-export function previewQueueChange({ vhost, name }: Queue, args: Record<string, unknown>): Promise<Warning[]> {
+export function previewQueueChange({ vhost, name }: Queue, args: Record<string, unknown>): Promise<Effects> {
   return dryRun(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
 }
 

@@ -1,9 +1,9 @@
 /** A button that asks for confirmation first, and shows the error if the action fails. */
 import { useState } from "preact/hooks";
-import type { Warning } from "../api/warnings";
+import type { Effects } from "../api/effects";
 import { useAction } from "../hooks/action";
 import { ConfirmDialog } from "./confirm-dialog";
-import { Warnings } from "./warnings";
+import { EffectsView } from "./effects";
 
 interface Props {
   /** The button's text. */
@@ -12,19 +12,19 @@ interface Props {
   label?: string;
   /** A function is called on the click, so that it can quote current numbers. */
   question: string | (() => Promise<string>);
-  /** A dry run, whose warnings stand below the question. */
-  onPreview?: () => Promise<Warning[]>;
+  /** A dry run, whose effects stand below the question. */
+  onPreview?: () => Promise<Effects>;
   onConfirm: () => Promise<unknown>;
   isPlain?: boolean;
 }
 
 export function ConfirmButton({ action, label, question, onPreview, onConfirm, isPlain = false }: Props) {
   const [prompt, setPrompt] = useState<string | null>(null);
-  const [warnings, setWarnings] = useState<Warning[]>([]);
+  const [effects, setEffects] = useState<Effects>({});
   const { error, run } = useAction();
 
   async function ask() {
-    if (onPreview !== undefined) setWarnings(await onPreview());
+    if (onPreview !== undefined) setEffects(await onPreview());
     setPrompt(typeof question === "string" ? question : await question());
   }
 
@@ -46,7 +46,7 @@ export function ConfirmButton({ action, label, question, onPreview, onConfirm, i
           onConfirm={() => { setPrompt(null); void run(onConfirm); }}
           onCancel={() => setPrompt(null)}
         >
-          <Warnings of={warnings} />
+          <EffectsView of={effects} />
         </ConfirmDialog>
       )}
     </>

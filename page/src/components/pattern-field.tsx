@@ -20,11 +20,12 @@ interface Props {
 
 export function PatternField({ name, label, value: first, context, hint = "", error = "" }: Props) {
   const [value, setValue] = useState(first);
-  const pattern = useDebounced(value);
-  const matches = useLive((signal) => loadMatches(pattern, context, signal), JSON.stringify([pattern, context]), null);
+  const query = useDebounced(JSON.stringify([value, context]));
+  const matches = useLive((signal) => loadMatches(...(JSON.parse(query) as [string, PatternContext]), signal), query, null);
   const texts = t.value.admin.matches;
   const lines = (["queues", "exchanges", "routing_keys"] as const)
     .map((kind) => summarize(texts[kind], matches.value?.[kind]))
+    .concat((matches.value?.kept ?? []).map((each) => summarize((n) => texts.kept(each.policy, n), each)))
     .filter((line) => line !== "");
   return (
     <Field

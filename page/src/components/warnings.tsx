@@ -1,5 +1,5 @@
 /** What a change would drop or switch off, as the node words it. */
-import type { Warning } from "../api/warnings";
+import type { Warning } from "../api/effects";
 import { t } from "../i18n";
 import { count } from "../i18n/format";
 

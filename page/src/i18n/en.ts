@@ -219,6 +219,8 @@ export const en = {
     shard: (n: string, nodes: string) => `In shard ${n}, on ${nodes}.`,
     where: (leader: string, nodes: string) => `Leader: ${leader}. Replicas online: ${nodes}.`,
     noEffect: "No effect:",
+    overrides: "overrides",
+    hiddenPolicies: "These match too, but do not apply, because they rank lower:",
     sources: {
       argument: "queue argument",
       change: "changed at runtime",

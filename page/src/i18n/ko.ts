@@ -215,6 +215,8 @@ export const ko: Texts = {
     shard: (n, nodes) => `샤드 ${n}, 노드: ${nodes}.`,
     where: (leader, nodes) => `리더: ${leader}. 온라인 복제본: ${nodes}.`,
     noEffect: "효과 없음:",
+    overrides: "대체된 값:",
+    hiddenPolicies: "다음 정책도 일치하지만 순위가 낮아 적용되지 않습니다:",
     sources: {
       argument: "큐 인수",
       change: "실행 중에 변경됨",

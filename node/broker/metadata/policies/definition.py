@@ -148,8 +148,8 @@ def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
 
 def settings_with_sources(
     declared: bytes, online: bytes, operator_policy: bytes, policy: bytes
-) -> dict[str, tuple[Any, str]]:
-    """Each setting of a queue by the name of its argument: its effective value and the source of that value.
+) -> dict[str, list[tuple[Any, str]]]:
+    """Each setting of a queue by the name of its argument: each value with its source, the effective one first.
 
     `online` has the arguments that were changed while the queue ran. A missing policy is EMPTY.
     """
@@ -163,11 +163,11 @@ def settings_with_sources(
     own = {**sides["argument"], **changed}
     effective = _combine(own, by_operator=sides["operator_policy"], by_policy=sides["policy"])
 
-    def source(name: str) -> str:
-        # By identity: NaN is not equal to itself.
-        return next(side for side, table in sides.items() if name in table and table[name] is effective[name])
+    def values(name: str) -> list[tuple[Any, str]]:
+        given = [(table[name], side) for side, table in sides.items() if name in table]
+        return sorted(given, key=lambda each: each[0] is not effective[name])  # NaN is not equal to itself
 
-    return {name: (value, source(name)) for name, value in effective.items()}
+    return {name: values(name) for name in effective}
 
 
 def _as_arguments(definition: bytes) -> dict[str, Any]:

@@ -60,12 +60,18 @@ class Policy:
     def colocates(self) -> bool:
         return COLOCATE.removeprefix("x-") in self.definition
 
+    @property
+    def keys_refused_by_streams(self) -> list[str]:
+        return [key for key in self.definition if argument_of_policy_key(key) in REFUSED_BY_STREAMS]
+
     def applies_to(self, kind: str, name: str) -> bool:
         """Args: kind: classic, quorum, stream or exchange."""
-        if kind == "stream" and any(
-            argument_of_policy_key(key) in REFUSED_BY_STREAMS for key in self.definition
-        ):
+        if kind == "stream" and self.keys_refused_by_streams:
             return False  # as in RabbitMQ: it is meant for other queues, and its limit of bytes would cut a stream
+        return self.matches(kind, name)
+
+    def matches(self, kind: str, name: str) -> bool:
+        """By its pattern and `apply_to` alone."""
         return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
 
     @property

@@ -510,6 +510,15 @@ class Queue(CountedByOwner):
         count = sum([self._dispose_of_ready_block(block, reason, now) for block in blocks])
         self.count_exit(_EXIT_BY_DEATH_REASON[reason], count, (), blocks, is_sent=self.settings.dead_letters)
 
+    def failures_max(self) -> int:
+        """No ready message has failed more often. It unpacks no block."""
+        most = 0
+        for lane in self.in_order:
+            if lane.returned.run_count:
+                in_blocks = [columns.bounds(block, FAILURES)[1] for block in lane.returned.blocks()]
+                most = max([most, *in_blocks, *[run[FAILURES] for run in lane.returned.unpacked_runs()]])
+        return most
+
     def make_ready_again(self, runs: list[Run]) -> None:
         self.kind.on_ready_again(runs)
         count = size_bytes = 0

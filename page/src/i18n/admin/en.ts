@@ -17,6 +17,7 @@ export const admin = {
     queues: (n: string) => `Queues: ${n}`,
     exchanges: (n: string) => `Exchanges: ${n}`,
     routing_keys: (n: string) => `Binding keys: ${n}`,
+    kept: (policy: string, n: string) => `Stay with the policy ${policy}: ${n}`,
     more: "…",
   },
   users: {
@@ -106,8 +107,19 @@ export const admin = {
       exchanges: "exchanges",
     },
     priority: "Priority",
-    priorityHint: "The highest priority wins.",
+    priorityHint: "Only one policy applies: the highest, or the oldest among equals.",
     sets: "Definition",
+    groups: {
+      limits: "Size and age",
+      rates: "Rates and fairness",
+      retries: "Failures and retries",
+      deadLetters: "Dead letters",
+      order: "Order",
+      duplicates: "Duplicates",
+      replay: "Replay",
+      consumers: "Slow and lost consumers",
+      other: "Other settings",
+    },
     setsHint: {
       policies: "An empty field sets nothing. If a queue has a limit of its own, the lower one applies. On a stream, the policy wins.",
       "operator-policies": "An empty field sets nothing. Of several limits, the lowest one applies.",
@@ -123,6 +135,14 @@ export const admin = {
     none: "This would drop no queued message, and switch nothing off.",
     question: "This change takes effect at once. Make it despite these warnings?",
     confirm: "Make the change",
+  },
+  effects: {
+    changed: (n: string) => `Queues and exchanges that change: ${n}`,
+    unchanged: "No setting in force changes.",
+    overridden: "Not in force",
+    others: (n: string) => `and ${n} more`,
+    unset: "none",
+    fix: "Fill that into the form",
   },
   liveArguments: {
     open: "Change an argument",

@@ -17,6 +17,7 @@ export const admin: AdminTexts = {
     queues: (n) => `큐: ${n}`,
     exchanges: (n) => `익스체인지: ${n}`,
     routing_keys: (n) => `바인딩의 키: ${n}`,
+    kept: (policy, n) => `정책 ${policy}에 남음: ${n}`,
     more: "…",
   },
   users: {
@@ -106,8 +107,19 @@ export const admin: AdminTexts = {
       exchanges: "익스체인지",
     },
     priority: "우선순위",
-    priorityHint: "여러 정책 중 가장 높은 것이 적용됩니다.",
+    priorityHint: "정책은 하나만 적용됩니다. 우선순위가 가장 높은 것, 같으면 가장 오래된 것입니다.",
     sets: "설정 내용",
+    groups: {
+      limits: "크기와 보관 시간",
+      rates: "속도와 공정성",
+      retries: "실패와 재시도",
+      deadLetters: "데드 레터",
+      order: "순서",
+      duplicates: "중복",
+      replay: "리플레이",
+      consumers: "느리거나 끊긴 소비자",
+      other: "기타 설정",
+    },
     setsHint: {
       policies: "빈 칸은 아무것도 설정하지 않습니다. 큐에 자체 제한이 있으면 더 낮은 값이 적용됩니다. 스트림에서는 정책이 우선합니다.",
       "operator-policies": "빈 칸은 아무것도 설정하지 않습니다. 여러 제한 중 가장 낮은 값이 적용됩니다.",
@@ -157,6 +169,14 @@ export const admin: AdminTexts = {
     none: "큐에 있는 메시지가 삭제되지 않고, 꺼지는 기능도 없습니다.",
     question: "이 변경은 즉시 적용됩니다. 아래 경고에도 불구하고 변경하시겠습니까?",
     confirm: "변경 적용",
+  },
+  effects: {
+    changed: (n) => `변경되는 큐와 익스체인지: ${n}개`,
+    unchanged: "적용 중인 설정은 바뀌지 않습니다.",
+    overridden: "적용되지 않음",
+    others: (n) => `외 ${n}개`,
+    unset: "없음",
+    fix: "양식에 반영",
   },
   liveArguments: {
     open: "인수 변경",

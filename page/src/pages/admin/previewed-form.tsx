@@ -1,9 +1,9 @@
-/** A form whose change can be previewed. Saving asks first if the change would drop or switch off something. */
+/** A form whose change can be previewed. Saving asks first if it would not be in force, or drop or switch off something. */
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
-import type { Warning } from "../../api/warnings";
+import type { Effects, PolicyFix } from "../../api/effects";
 import { ConfirmDialog } from "../../components/confirm-dialog";
-import { Warnings } from "../../components/warnings";
+import { EffectsView } from "../../components/effects";
 import { t } from "../../i18n";
 import { formValues } from "../../hooks/action";
 import { FormCard } from "./form-card";
@@ -14,46 +14,58 @@ const PREVIEW = "preview";
 interface Props {
   title: string;
   isInner?: boolean;
-  onPreview: (form: Values) => Promise<Warning[]>;
+  onPreview: (form: Values) => Promise<Effects>;
+  /** Takes the fix of a hidden policy into the fields. */
+  onFix?: (fix: PolicyFix) => void;
   onSave: (form: Values) => Promise<unknown>;
   children: (fieldError: Readonly<Record<string, string>>) => ComponentChildren;
 }
 
-export function PreviewedForm({ title, isInner = false, onPreview, onSave, children }: Props) {
+export function PreviewedForm({ title, isInner = false, onPreview, onFix, onSave, children }: Props) {
   const { warnings: texts, save } = t.value.admin;
-  const [previewed, setPreviewed] = useState<Warning[] | null>(null);
-  const [question, setQuestion] = useState<{ warnings: Warning[]; answer: (isYes: boolean) => void } | null>(null);
+  const [shown, setShown] = useState<{ effects: Effects; isMade: boolean } | null>(null);
+  const [question, setQuestion] = useState<{ effects: Effects; answer: (isYes: boolean) => void } | null>(null);
 
   async function submit(event: SubmitEvent): Promise<boolean> {
     const form = formValues(event);
-    setPreviewed(null);
-    const warnings = await onPreview(form);
+    setShown(null);
+    const effects = await onPreview(form);
     if (event.submitter?.getAttribute("name") === PREVIEW) {
-      setPreviewed(warnings);
+      setShown({ effects, isMade: false });
       return false;
     }
-    const isWanted = warnings.length === 0 || await new Promise<boolean>((answer) => setQuestion({ warnings, answer }));
+    const isSafe = !effects.warnings?.length && !effects.overridden?.length;
+    const isWanted = isSafe || await new Promise<boolean>((answer) => setQuestion({ effects, answer }));
     setQuestion(null);
-    if (isWanted) await onSave(form);
+    if (isWanted) {
+      await onSave(form);
+      setShown({ effects: { ...effects, warnings: [] }, isMade: true });
+    }
     return isWanted;
   }
 
+  const takeFix = onFix && ((fix: PolicyFix) => {
+    question?.answer(false);
+    setShown(null);
+    onFix(fix);
+  });
+
   return (
-    <div onInput={() => setPreviewed(null)}>
+    <div onInput={() => setShown(null)}>
       <FormCard title={title} action={save} isInner={isInner} onSave={submit} buttons={<button type="submit" name={PREVIEW}>{texts.preview}</button>}>
         {(errors) => (
           <>
             {children(errors)}
             <div role="status">
-              {previewed?.length === 0 && <p class="hint">{texts.none}</p>}
-              <Warnings of={previewed ?? []} />
+              {shown !== null && <EffectsView of={shown.effects} onFix={takeFix} />}
+              {shown?.isMade === false && !shown.effects.warnings?.length && <p class="hint">{texts.none}</p>}
             </div>
           </>
         )}
       </FormCard>
       {question !== null && (
         <ConfirmDialog text={texts.question} action={texts.confirm} onConfirm={() => question.answer(true)} onCancel={() => question.answer(false)}>
-          <Warnings of={question.warnings} />
+          <EffectsView of={question.effects} onFix={takeFix} />
         </ConfirmDialog>
       )}
     </div>

@@ -18,7 +18,7 @@ export function QueueBadges({ queue }: { queue: Queue }) {
     lost > 0 && ["bad", texts.losing, t.value.attention.lost(count(lost))],
     growth > 0 && ["warn", texts.growing, texts.growth(count(growth))],
     queue.held_by?.startsWith("x-") === true && ["", t.value.keys.heldBack(queue.held_by), t.value.keys.reasons[queue.held_by]],
-    ...features.map((name) => ["", ...(texts.features[name] ?? [name])]),
+    ...features.map((name) => [name === "misspelled" ? "warn" : "", ...(texts.features[name] ?? [name])]),
   ].filter((badge) => badge !== false);
   return (
     <span class="badges">

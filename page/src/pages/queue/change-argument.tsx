@@ -3,7 +3,7 @@ import { useId, useState } from "preact/hooks";
 import { changeQueue, previewQueueChange, type Queue } from "../../api/queues";
 import { t } from "../../i18n";
 import { SettingField } from "../admin/policies/setting-field";
-import { definitionOf, settingsFor, toFieldText } from "../admin/policies/settings";
+import { definitionOf, grouped, settingsFor, toFieldText } from "../admin/policies/settings";
 import { PreviewedForm } from "../admin/previewed-form";
 
 export function ChangeArgument({ queue, onChange }: { queue: Queue; onChange: () => void }) {
@@ -33,7 +33,11 @@ export function ChangeArgument({ queue, onChange }: { queue: Queue; onChange: ()
                 <div class="field">
                   <label for={id}>{texts.argument}</label>
                   <select id={id} value={key} onChange={(event) => setKey(event.currentTarget.value)}>
-                    {settings.map((each) => <option key={each.key} value={each.key}>x-{each.key}</option>)}
+                    {grouped(settings).map(([group, members]) => (
+                      <optgroup key={group} label={t.value.admin.policies.groups[group]}>
+                        {members.map((each) => <option key={each.key} value={each.key}>x-{each.key}</option>)}
+                      </optgroup>
+                    ))}
                   </select>
                 </div>
                 <SettingField key={key} setting={setting} prefix="x-" value={toFieldText(setting, current?.source === "change" ? current.value : undefined)} error="" />

@@ -1,4 +1,4 @@
-/** The effective settings of a queue, each with its source. */
+/** The effective settings of a queue, each with its source and what it overrides, and then those without effect. */
 import type { Queue, QueueSetting } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
@@ -9,6 +9,7 @@ import { ChangeArgument } from "./change-argument";
 
 export function Settings({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.queue;
+  const hidden = queue.hidden_policies ?? [];
   return (
     <section class="card" aria-labelledby="settings">
       <h2 id="settings">{texts.settings}</h2>
@@ -20,12 +21,17 @@ export function Settings({ queue, onChange }: { queue: Queue; onChange: () => vo
       <div class="wide" tabIndex={0} role="group" aria-labelledby="settings">
         <table class="settings">
           <tbody>
-            {Object.entries(queue.settings).sort(([a], [b]) => (a < b ? -1 : 1)).map(([name, setting]) => (
-              <tr key={name}>
+            {rowsOf(queue).map(([name, setting], number) => (
+              <tr key={number} class={setting.no_effect ? "ignored" : undefined}>
                 <th scope="row">{name}</th>
-                <td><code>{JSON.stringify(setting.value)}</code> <small class="hint">{humanized(name, setting.value)}</small></td>
+                <td>
+                  <code>{JSON.stringify(setting.value)}</code> <small class="hint">{!setting.no_effect && humanized(name, setting.value)}</small>
+                </td>
                 <td class="hint">
                   <Source vhost={queue.vhost} of={setting} />
+                  {setting.overrides?.map((each) => (
+                    <div key={each.source}>{texts.overrides} <code>{JSON.stringify(each.value)}</code> (<Source vhost={queue.vhost} of={each} />)</div>
+                  ))}
                   {setting.no_effect && <div class="named"><strong>{texts.noEffect}</strong> <span lang="en">{setting.no_effect}</span></div>}
                 </td>
               </tr>
@@ -33,12 +39,28 @@ export function Settings({ queue, onChange }: { queue: Queue; onChange: () => vo
           </tbody>
         </table>
       </div>
+      {hidden.length > 0 && (
+        <p class="hint">
+          {texts.hiddenPolicies}
+          {hidden.map((each, number) => <span key={number}>{number > 0 && ","} <Source vhost={queue.vhost} of={each} /></span>)}
+        </p>
+      )}
       {isAdministrator() && !queue.exclusive && <ChangeArgument queue={queue} onChange={onChange} />}
     </section>
   );
 }
 
-function Source({ vhost, of: { source, policy } }: { vhost: string; of: QueueSetting }) {
+/** An argument without effect has the name with which it was declared. */
+function rowsOf({ settings, ignored_arguments: ignored }: Queue): [string, QueueSetting][] {
+  const all = Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
+  return [
+    ...all.filter(([, each]) => !each.no_effect),
+    ...all.filter(([, each]) => each.no_effect && (each.policy !== null || ignored === undefined)),
+    ...(ignored ?? []).map(({ name, value, reason }): [string, QueueSetting] => [name, { value, source: "argument", policy: null, no_effect: reason }]),
+  ];
+}
+
+function Source({ vhost, of: { source, policy } }: { vhost: string; of: Pick<QueueSetting, "source" | "policy"> }) {
   const text = t.value.queue.sources[source];
   if (policy === null) return <>{text}</>;
   if (!(source === "policy" ? isPolicymaker() : isAdministrator())) return <>{text} {policy}</>;

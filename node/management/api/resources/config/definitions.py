@@ -105,7 +105,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     )
     if refused:
         raise await _import_error(refused, plan)
-    add_warnings(request, plan.warnings)
+    add_warnings(request, plan.outcome)
     return plan.show_remarks() if plan.left_out or plan.no_effect or params.remarks else None
 
 

@@ -11,10 +11,11 @@ from node.broker.metadata.accounts.permissions import allows, automaton_of, expa
 from node.broker.metadata.policies.policy import APPLY_TO
 from node.broker.regex.automaton import Automaton
 from node.broker.topics.filter_lists import FilterListRule, check_list, is_filter_list
-from node.management.api.parsing.models import Model, one_of, takes
+from node.management.api.parsing.models import Flag, Model, one_of, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.responses.sorting import sorted_cooperatively
+from node.management.effects.proposal import ProposedChanges, find_touched, noun_of, winner_of
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 LISTED_NAMES_MAX = 10
@@ -27,6 +28,11 @@ QualifiedName = tuple[str, str]
 class PatternParams(Model):
     pattern: str = ""
     apply_to: Annotated[str | None, one_of(APPLY_TO)] = Field(None, alias="apply-to")
+    priority: Annotated[int | None, Field(strict=False)] = Field(
+        None, description="Of a policy. What stays with other policies is then listed apart, as `kept`."
+    )
+    policy: str = Field("", description="Its name, if it exists.")
+    operator: Flag = False
 
 
 class TopicPatternParams(Model):
@@ -43,6 +49,12 @@ class Matches(Resource, path="matches/{vhost}"):
         vhost, params = request.vhost, request.params(PatternParams)
         pattern, apply_to = params.pattern, params.apply_to
         automaton = await _compile(pattern)
+        if apply_to is not None and params.priority is not None:
+            proposal = ProposedChanges().set_policy(
+                vhost, params.policy, pattern=pattern, definition={}, apply_to=apply_to, priority=params.priority,
+                is_operator=params.operator,
+            )  # fmt: skip
+            return await _ranked_matches(request, proposal)
         queues = ((record.type, record.name) for record in request.metadata.topology.queues(vhost))
         records = request.metadata.topology.exchanges(vhost)
         exchanges = (("exchange", each.name) for each in records if apply_to is None or each.policy_lookup)
@@ -78,6 +90,19 @@ class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
         keys = ((each.source, each.routing_key) for each in bindings)
         matched = await _summarize(keys, lambda each: each[0] == exchange and allows_key(each[1]))
         return {"routing_keys": matched}
+
+
+async def _ranked_matches(request: ApiRequest, proposal: ProposedChanges) -> dict[str, Any]:
+    won: dict[str, list[QualifiedName]] = {"queue": [], "exchange": []}
+    kept: dict[str, list[QualifiedName]] = {}
+    async for _, record, matching in find_touched(request.metadata, proposal):
+        for policy in matching:
+            winner, noun = winner_of(record, policy), noun_of(record)
+            (won[noun] if winner is policy else kept.setdefault(winner.name, [])).append((noun, record.name))
+    return {
+        **{f"{noun}s": await _summarize(names, bool) for noun, names in won.items()},
+        "kept": [{"policy": name, **await _summarize(kept[name], bool)} for name in sorted(kept)],
+    }
 
 
 async def _compile(pattern: str) -> Automaton:

@@ -2,7 +2,7 @@
 
 A policy supplies what a queue or exchange does not declare itself; an operator policy caps queues whatever they
 declare. A change has taken effect on all queues by the time of the response, whose headers name what it has
-dropped or switched off. The same request below `/api/dry-run` only tells that.
+dropped or switched off, and where it is not in force. The same request below `/api/dry-run` only tells its effects.
 """
 
 import asyncio
@@ -35,9 +35,9 @@ from node.management.api.parsing.models import Model, Object, falsy_as, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
-from node.management.api.warnings import preview, warn_of_consequences
-from node.management.consequences import ProposedChanges
+from node.management.api.warnings import EffectsParams, preview, report_effects
 from node.management.effects.names import nearest_policy_key
+from node.management.effects.proposal import ProposedChanges
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
 from node.session.access.forwarding import ROUTE_KEYS, forwarding_error, targets_of_policy
@@ -90,8 +90,8 @@ class OnePolicy(
         """Get its pattern, definition and priority."""
         return show_policy(_find(request, is_operator=self.is_operator))
 
-    @takes(PolicyBody)
-    async def put(self, request: ApiRequest) -> Created | None:
+    @takes(PolicyBody, query=EffectsParams)
+    async def put(self, request: ApiRequest) -> dict[str, Any] | Created | None:
         """Create or replace it. Omitted fields get their defaults."""
         vhost, name = request.vhost, request["policy"]
         body, proposal = await _validated_proposal(request, is_operator=self.is_operator)
@@ -101,22 +101,25 @@ class OnePolicy(
         if not ROUTE_KEYS.isdisjoint(body.definition):
             links = LinkChanges(request.view, request.caller)
             command = links.with_author((vhost, POLICY_COMPONENT, name), command)
-        async with warn_of_consequences(request, proposal):
+        async with report_effects(request, proposal) as effects:
             reply = await request.change(
                 f"{self._kind_label} {name!r} in vhost {vhost!r}: {dict(body)}", command
             )
-        return Created() if reply.created else None
+        return effects or (Created() if reply.created else None)
 
-    async def delete(self, request: ApiRequest) -> None:
+    @takes(query=EffectsParams)
+    async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
         """Delete the policy."""
         vhost, name = request.vhost, request["policy"]
-        async with warn_of_consequences(request, _deletion_proposal(request, is_operator=self.is_operator)):
+        proposal = _deletion_proposal(request, is_operator=self.is_operator)
+        async with report_effects(request, proposal) as effects:
             await request.change(
                 f"{self._kind_label} {name!r} in vhost {vhost!r}: deleted",
                 lambda request_id: changes.clear_policy(
                     request_id, vhost, name, is_operator=self.is_operator
                 ),
             )
+        return effects
 
     @property
     def _kind_label(self) -> str:
@@ -126,7 +129,7 @@ class OnePolicy(
 class PolicyDryRun(
     Resource, path="dry-run/policies/{vhost}/{policy}", write_tag=Tag.POLICYMAKER, serves_retired=True
 ):
-    """The `warnings` of a change to a policy: what it would drop or switch off. Nothing is changed."""
+    """The effects of a change to a policy: what is `changed` and `overridden`, and `warnings`. Nothing is changed."""
 
     is_operator = False
 
@@ -165,7 +168,7 @@ class OperatorPolicyDryRun(
     write_tag=Tag.ADMINISTRATOR,
     serves_retired=True,
 ):
-    """The `warnings` of a change to an operator policy. Nothing is changed."""
+    """The effects of a change to an operator policy. Nothing is changed."""
 
     is_operator = True
 

@@ -46,10 +46,11 @@ from node.management.api.responses.pagination import (
     rows_needed,
     search_text,
 )
-from node.management.api.warnings import preview, warn_of_consequences
-from node.management.consequences import ProposedChanges
+from node.management.api.warnings import EffectsParams, add_warnings, preview, report_effects
 from node.management.effects.names import nearest_argument
-from node.management.effects.settings import show_settings
+from node.management.effects.outcome import outcome_of_declaration
+from node.management.effects.proposal import ProposedChanges
+from node.management.effects.settings import show_hidden_policies, show_settings
 from node.management.partial_results import check_shards_reachable
 from node.management.queue_order import first_queues
 from node.management.stats.cluster import ClusterTraffic
@@ -145,6 +146,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting.
 
         `ignored_arguments` lists its arguments that have no effect, each with the `reason` and any `suggestion`.
+        `hidden_policies` match it, but rank below the one that applies.
         """
         record = find_queue(request)
         await request.node.changes.queue_barrier(record)
@@ -158,16 +160,19 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [length_series_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
-        return {**shown, "consumer_details": consumers, **show_settings(record)}
+        hidden = {"hidden_policies": show_hidden_policies(record)}
+        return {**shown, "consumer_details": consumers, **show_settings(record), **hidden}
 
     @takes(QueueBody)
     async def put(self, request: ApiRequest) -> Created | None:
-        """Declare it."""
+        """Declare it. A `Warren-Warning` header names each argument that is not in force."""
         is_new = request.metadata.topology.queue(request.vhost, request["queue"]) is None
         body = request.body(QueueBody)
         flags = {"durable": body.durable, "auto_delete": body.auto_delete, "exclusive": False}
         async with request.client() as client:
             await client.run(declare.declare_queue, "queue", request["queue"], body.arguments, **flags)
+        if body.arguments and (record := request.metadata.topology.queue(request.vhost, request["queue"])):
+            add_warnings(request, outcome_of_declaration(record))
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
@@ -178,8 +183,8 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         async with request.client() as client:
             await client.run(declare.delete_queue, "queue", request["queue"], **flags)
 
-    @takes(QueuePatchBody)
-    async def patch(self, request: ApiRequest) -> None:
+    @takes(QueuePatchBody, query=EffectsParams)
+    async def patch(self, request: ApiRequest) -> dict[str, Any] | None:
         """Change arguments of the live queue; the others keep their values. Requires the `administrator` tag."""
         request.require_tag(Tag.ADMINISTRATOR)
         arguments = _arguments_to_change(request)
@@ -187,16 +192,17 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         with suppress(AmqpError):  # the change has the last word: this node may not know the queue yet
             proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
-        async with warn_of_consequences(request, proposal):
+        async with report_effects(request, proposal) as effects:
             await request.node.changes.change_queue(
                 request.caller, request["vhost"], request["queue"], arguments
             )
+        return effects
 
 
 class QueueDryRun(
     Resource, path="dry-run/queues/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR, serves_retired=True
 ):
-    """The `warnings` of a change to a queue's arguments: what it would drop or switch off. Nothing is changed."""
+    """The effects of a change to a queue's arguments, as for a policy. Nothing is changed."""
 
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
@@ -209,7 +215,8 @@ class QueueDryRun(
 
 def _arguments_to_change(request: ApiRequest) -> dict[str, Any]:
     """Raises 400 for a misspelled one. The change itself would only say that it cannot change."""
-    arguments = request.body(QueuePatchBody).arguments
+    # In the order of the log, so that a dry run refuses the same one of several.
+    arguments = dict(sorted(request.body(QueuePatchBody).arguments.items()))
     unknown = next((name for name in arguments if name not in QUEUE_ARGUMENTS), "")
     if meant := nearest_argument(unknown):
         subject = describe_queue(request["vhost"], request["queue"])
@@ -230,7 +237,9 @@ def _build_proposal(request: ApiRequest, arguments: dict[str, Any]) -> ProposedC
     if record.exclusive:
         raise locked_error(record)
     check_fits_frame(arguments)
-    return ProposedChanges(online={record: merge_online_arguments(record, arguments, NEWEST)})
+    return ProposedChanges(
+        online={record: merge_online_arguments(record, arguments, NEWEST)}, updates=arguments
+    )
 
 
 class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):

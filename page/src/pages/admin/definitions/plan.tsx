@@ -1,7 +1,7 @@
 /** The result of a dry run: counts, then the entities that are skipped, ineffective, changed or added. */
 import type { Change, Plan, Entity } from "../../../api/definitions";
+import { EffectsView } from "../../../components/effects";
 import { Stat } from "../../../components/stat";
-import { Warnings } from "../../../components/warnings";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
 import { differencesOf, nameOf } from "./diff";
@@ -23,7 +23,7 @@ export function PlanView({ plan }: { plan: Plan }) {
         <Stat name={counts.noEffect} value={noEffect.length} />
       </dl>
       {plan.changes.length === 0 && <p class="hint">{nothing}</p>}
-      <Warnings of={plan.warnings ?? []} />
+      <EffectsView of={plan} />
       <EntityList title={titles.leftOut} entities={plan.left_out} shownMax={Infinity} show={({ reason }) => <span class="error">{reason}</span>} />
       <EntityList title={titles.noEffect} entities={noEffect} shownMax={Infinity} show={({ reason }) => reason} />
       <EntityList title={titles.change} entities={changed!} show={(each) => <Differences of={each} otherwise={secret} />} />

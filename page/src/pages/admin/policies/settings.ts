@@ -20,6 +20,19 @@ const SETTINGS = settingsJson as PolicySetting[];
 const TARGETS: Record<string, string[]> = {
   all: ["queues", "streams", "exchanges"], queues: ["queues", "streams"], streams: ["streams"], exchanges: ["exchanges"],
 };
+export type SettingGroup = keyof Texts["admin"]["policies"]["groups"];
+/** The sections of the policy form, in its order. A key that none of them names is in "other". */
+const GROUPS: Record<SettingGroup, PolicySetting["key"][]> = {
+  limits: ["max-length", "max-length-bytes", "overflow", "message-ttl", "expires", "max-age"],
+  rates: ["delivery-rate", "max-unacked", "fair-by", "key-delivery-rate", "key-max-unacked"],
+  retries: ["delivery-limit", "unlimited-returns", "delayed-retry-type", "delayed-retry-min", "delayed-retry-max"],
+  deadLetters: ["dead-letter-exchange", "dead-letter-routing-key", "dead-letter-strategy"],
+  order: ["order-by", "quorum-priorities"],
+  duplicates: ["dedup-window", "dedup-max", "message-deduplication", "unique-until"],
+  replay: ["retain-acked", "retain-acked-bytes"],
+  consumers: ["consumer-timeout", "consumer-timeout-action", "consumer-disconnected-timeout", "stuck-after"],
+  other: [],
+};
 /** The default exchange has no name. In a form, an empty field is one that is not set. */
 const DEFAULT_EXCHANGE = "amq.default";
 
@@ -35,6 +48,15 @@ export function humanized(key: string, value: unknown): string {
 export function settingsFor(kind: PolicyKind, applyTo: string): PolicySetting[] {
   const targets = TARGETS[applyTo] ?? ["queues"];
   return SETTINGS.filter((each) => targets.some((target) => each.for.includes(target)) && (kind === "policies" || each.isForOperators));
+}
+
+/** The groups that have some of these settings. */
+export function grouped(settings: readonly PolicySetting[]): [SettingGroup, PolicySetting[]][] {
+  const groups = Object.keys(GROUPS) as SettingGroup[];
+  const groupOf = ({ key }: PolicySetting) => groups.find((group) => GROUPS[group].includes(key)) ?? "other";
+  return groups
+    .map((group): [SettingGroup, PolicySetting[]] => [group, settings.filter((each) => groupOf(each) === group)])
+    .filter(([, members]) => members.length > 0);
 }
 
 /** A definition's value as input text. */

@@ -5,6 +5,9 @@ from typing import Any
 
 import pytest
 
+from node.cli.api_client import ApiClient
+from node.cli.effects import LINES_MAX
+from node.cli.http_client import Request, send_request
 from node.cli.main import main
 from node.cli.split_definitions import split_definitions
 from node.management.api.warnings import HEADER, LISTED_MAX
@@ -37,9 +40,8 @@ LOSSES = [
     ({"max-length-bytes": 99}, {"max-length-bytes": 4}, "it has 12 bytes"),
     (REFUSING, {"max-length": 1}, "2 of its 3 messages are dropped"),
     (REFUSING | OTHER, OTHER, "overflow reject-publish ends"),
-    ({"message-ttl": 900_000}, {"message-ttl": 800_000}, "message-ttl 800,000"),
+    ({"message-ttl": 900_000}, {"message-ttl": 100}, "message-ttl 100: older messages are dropped"),
     (None, {"expires": 900_000}, "deleted with its messages; it has 3"),
-    (None, {"delivery-limit": 0}, "delivery-limit 0"),
     (DEAD, OTHER, "dead-letter-exchange ends"),
     (DEAD, {"dead-letter-exchange": "typo"}, "no exchange 'typo'"),
     (DEAD | {"dead-letter-strategy": "at-least-once"}, DEAD, "at-least-once ends"),
@@ -73,6 +75,8 @@ def test_every_way_to_a_loss_is_previewed_and_named(old: Any, new: Any, text: st
     [
         (None, {"max-length": 3}),
         (None, REFUSING),
+        (None, {"delivery-limit": 0}),
+        (None, {"message-ttl": 60_000}),
         ({"max-length-bytes": 99}, {"max-length-bytes": 12}),
         ({"message-ttl": 800_000}, {"message-ttl": 900_000}),
         (DEAD, {"dead-letter-exchange": "amq.topic"}),
@@ -120,11 +124,11 @@ def test_live_argument_names_the_retained_messages() -> None:
 
 def test_policy_cuts_a_stream() -> None:
     api = with_jobs(ApiDriver(), **{"x-queue-type": "stream", "x-max-age": "7D"})
-    assert reasons(api("PUT", f"dry-run/{POLICY}", policy({"max-age": "8D"}))) == []
+    assert reasons(api("PUT", f"dry-run/{POLICY}", policy({"max-age": "1D"}))) == []
     age, size = sorted(
-        reasons(api("PUT", f"dry-run/{POLICY}", policy({"max-age": "1D", "max-length-bytes": 4})))
+        reasons(api("PUT", f"dry-run/{POLICY}", policy({"max-age": "1s", "max-length-bytes": 4})))
     )
-    assert age.startswith("max-age 1D") and size.startswith("max-length-bytes 4")
+    assert age.startswith("max-age 1s") and size.startswith("max-length-bytes 4")
 
 
 def test_exchange_loses_its_alternate_and_its_upstream() -> None:
@@ -203,13 +207,12 @@ def test_dry_run_is_refused_as_the_change_is(method: str, path: str, body: Any) 
 
 
 def test_commands_preview_and_warn(served: ApiDriver, capsys: pytest.CaptureFixture[str]) -> None:  # noqa: F811
-    """The header is short, and takes any name."""
-    names = [f"jobs\u00e9\u2028{number}{'x' * 200}" for number in range(LISTED_MAX + 3)]
+    names = [f"jobs\u00e9\u2028{number}{'x' * 200}" for number in range(LINES_MAX + 3)]
     for name in names:
         assert main(["queues", "declare", name]) == 0
     assert main(["policies", "set", "keep", "^jobs", "retain-acked=1h"]) == 0
     assert main(["queues", "change", names[0], "x-order-by=routing-key"]) == 0
-    assert capsys.readouterr().err == ""
+    assert "warning" not in capsys.readouterr().err
     for line, count in (
         (["queues", "change", names[0], "x-order-by=null"], 1),
         (["policies", "set", "limit", "^jobs", "max-length=9", "--priority", "1"], len(names)),
@@ -220,4 +223,14 @@ def test_commands_preview_and_warn(served: ApiDriver, capsys: pytest.CaptureFixt
     assert main(["policies", "delete", "keep"]) == 0
     output = capsys.readouterr()
     assert output.out == "policy keep deleted\n"
-    assert output.err.count("retain-acked ends") == LISTED_MAX and "warning: and 3 more" in output.err
+    assert output.err.count("retain-acked ends") == LINES_MAX and "warning: and 3 more" in output.err
+
+
+def test_header_has_a_few_short_lines(served: ApiDriver) -> None:  # noqa: F811
+    for number in range(LISTED_MAX + 3):
+        assert main(["queues", "declare", f"jobs\u00e9\u2028{number}{'x' * 200}"]) == 0
+    assert main(["policies", "set", "keep", "^jobs", "retain-acked=1h"]) == 0
+    request = Request("DELETE", "/api/policies/%2F/keep")
+    *lines, rest = send_request(ApiClient(None).target, request, timeout_s=60).warnings
+    assert len(lines) == LISTED_MAX and all("retain-acked ends" in each for each in lines)
+    assert rest.startswith("and 3 more")

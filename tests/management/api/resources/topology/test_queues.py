@@ -19,10 +19,8 @@ def api() -> ApiDriver:
 def test_queues_are_listed_with_their_counts(api: ApiDriver) -> None:
     (jobs, logs) = api("GET", "queues").json
     assert (jobs["name"], logs["name"]) == ("jobs", "logs")
-    assert (
-        jobs | {"consumer_details": [], "settings": {}, "ignored_arguments": []}
-        == api("GET", "queues/%2F/jobs").json
-    )
+    details = {"consumer_details": [], "settings": {}, "ignored_arguments": [], "hidden_policies": []}
+    assert jobs | details == api("GET", "queues/%2F/jobs").json
     assert (jobs["vhost"], jobs["messages"], jobs["node"], jobs["members"]) == ("/", 0, "n1", ["n1"])
 
 

@@ -1,0 +1,49 @@
+/** Dry runs: which settings a change would alter, what overrides the rest, and what it would drop or switch off. */
+import { request, type RequestOptions } from "./client";
+
+export interface Warning {
+  /** Such as "queue". */
+  kind: string;
+  vhost: string;
+  name: string;
+  reason: string;
+}
+
+/** Queues, or exchanges, to which the same happens. */
+export interface Group {
+  kind: "queue" | "exchange";
+  vhost: string;
+  names: string[];
+}
+
+export interface SettingsChange extends Group {
+  /** null: it is not set. */
+  settings: { key: string; before: unknown; after: unknown }[];
+}
+
+/** What a hidden policy needs in order to apply. */
+export interface PolicyFix {
+  priority: number;
+  "apply-to": string;
+  definition: Record<string, unknown>;
+}
+
+export interface Override extends Group {
+  reason: string;
+  /** It introduces the commands, or says what else to do. */
+  remedy: string;
+  commands: string[];
+  instead: PolicyFix | null;
+}
+
+/** Nodes before release 1.2 send only `warnings`. An import leaves out what is empty. */
+export interface Effects {
+  warnings?: Warning[];
+  changed?: SettingsChange[];
+  overridden?: Override[];
+}
+
+/** The effects of a request, which is not made. */
+export function dryRun(path: readonly string[], options: RequestOptions): Promise<Effects> {
+  return request(["dry-run", ...path], options);
+}
