@@ -118,14 +118,15 @@ def require_context(name: str, source: str = "") -> Path:
 def read_context(name: str, source: str = "") -> Context:
     """See `require_context`."""
     file = require_context(name, source)
+    remedy = f"correct it, or replace it with `warren context add {name}`"
     try:
         fields = json.loads(read_text(file))
     except TextError as error:
         raise ConfigError(f"context {name}: {error}") from None
-    except (ValueError, RecursionError):
-        fields = None
+    except (ValueError, RecursionError) as error:
+        raise ConfigError(f"{file} is not JSON ({error}): {remedy}") from None
     if fault := _fault_in(fields):
-        raise ConfigError(f"{file} {fault}: correct it, or replace it with `warren context add {name}`")
+        raise ConfigError(f"{file} {fault}: {remedy}")
     context = Context(name, **fields)
     if context.password and file.stat().st_mode & 0o077:
         print_note(f"warning: {file} holds a password, and is open to other users: give it the mode 600")
@@ -143,6 +144,8 @@ def _fault_in(fields: object) -> str | None:
             return f"must have a text as {key}"
     if not fields.get("url"):
         return "has no url"
+    if not fields.get("user") and (fields.get("password") or fields.get("password_file")):
+        return "has a password, but no user"
     return "has a login in its url, which belongs in user and password" if "@" in fields["url"] else None
 
 

@@ -287,7 +287,16 @@ def test_mistake_gets_one_line_and_stores_nothing(
 
 
 @pytest.mark.parametrize(
-    "text", [None, "", "[]", '{"url": 5}', '{"url": "a", "pasword": "s3cr"}', '{"url": "http://a:s3cr@b"}']
+    "text",
+    [
+        None,
+        "",
+        "[]",
+        '{"url": 5}',
+        '{"url": "a", "pasword": "s3cr"}',
+        '{"url": "http://a:s3cr@b"}',
+        '{"url": "127.0.0.1:1", "password": "s3cr"}',
+    ],
 )
 def test_broken_current_context_never_means_another_cluster(
     text: str | None, run: Run, prod: Site, local: Site, folder: Path

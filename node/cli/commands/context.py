@@ -28,7 +28,7 @@ _COLUMNS = {
     "CA": "ca_file",
     "ERROR": "error",
 }
-_WITHOUT_CONTEXT = "commands now ask the node of this machine"
+_WITHOUT_CONTEXT = "commands ask this machine, unless an option or a variable names a cluster"
 
 
 def add_context(commands: Commands) -> None:
