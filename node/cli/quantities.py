@@ -20,7 +20,8 @@ def duration_s(text: str) -> int:
 
 def age(text: str) -> str:
     """It stays as it is written, so that the answer can spell out its units."""
-    _read(partial(units.parse_duration_ms, is_age=True), text, minimum=1)
+    if _read(partial(units.parse_duration_ms, is_age=True), text, minimum=1) % 1000:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number of seconds")
     return text
 
 

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from node.cli.main import _parser
-from node.cli.quantities import print_meanings
+from node.cli.quantities import age, print_meanings
 from node.config.model import Config
 from node.protocols.stomp.session.destinations import _arguments
 from tests.management.api.client import ApiDriver
@@ -176,6 +176,11 @@ def test_months_do_not_empty_a_queue(capsys: pytest.CaptureFixture[str]) -> None
     with pytest.raises(SystemExit, match="2"):
         parse("10M")
     assert "write min for minutes" in capsys.readouterr().err
+
+
+def test_age_of_a_command_has_whole_seconds() -> None:
+    with pytest.raises(argparse.ArgumentTypeError, match="'500ms' is not a whole number of seconds"):
+        age("500ms")
 
 
 def test_settings() -> None:
