@@ -26,6 +26,8 @@ test("the overview counts streams apart, and a stream is declared", async () => 
   await page.getByLabel("x-max-age").fill("7d");
   await button("Add queue").click();
   await page.getByText("has its offset stored here").waitFor();
+  await row("max-age").getByText("= 7 days").waitFor();
+  await checkPage("stream-settings");
 });
 
 test("a truncation says what it deletes, and a reader then shows what it missed", async () => {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./browser-stubs";
 
-const { definitionOf, humanized, settingsFor, toFieldText } = await import("../src/pages/admin/policies/settings");
+const { definitionOf, settingsFor, takesUnit, toFieldText } = await import("../src/pages/admin/policies/settings");
 const SETTINGS = settingsFor("policies", "all");
 
 test("numbers become numbers, and what is none goes to the node as it is", () => {
@@ -28,9 +28,9 @@ test("a setting that the form does not know stays", () => {
   assert.deepEqual(definitionOf(SETTINGS, { "max-length": "" }, { "ha-mode": "all", "max-length": 5 }), { "ha-mode": "all" });
 });
 
-test("a long time and many bytes are shown in a readable unit", () => {
-  assert.deepEqual([humanized("message-ttl", 3_600_000), humanized("max-length-bytes", "1048576")], ["60 min", "1 MiB"]);
-  assert.deepEqual([humanized("max-length", 5000), humanized("message-ttl", "soon"), humanized("x", 5000)], ["", "", ""]);
+test("durations, sizes and rates take a unit", () => {
+  const keys = ["message-ttl", "max-length-bytes", "max-age", "delivery-rate"];
+  assert.deepEqual([...keys, "max-length", "order-by", "x"].filter(takesUnit), keys);
 });
 
 test("an operator policy has limits only", () => {

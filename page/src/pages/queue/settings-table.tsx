@@ -1,9 +1,10 @@
 /** The effective settings of a queue, each with its source and what it overrides, and then those without effect. */
 import type { Queue, QueueSetting } from "../../api/queues";
+import { Meaning } from "../../components/meaning";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { humanized } from "../admin/policies/settings";
+import { takesUnit } from "../admin/policies/settings";
 import { isAdministrator, isPolicymaker } from "../../state/session";
 import { ChangeArgument } from "./change-argument";
 
@@ -25,7 +26,7 @@ export function Settings({ queue, onChange }: { queue: Queue; onChange: () => vo
               <tr key={number} class={setting.no_effect ? "ignored" : undefined}>
                 <th scope="row">{name}</th>
                 <td>
-                  <code>{JSON.stringify(setting.value)}</code> <small class="hint">{!setting.no_effect && humanized(name, setting.value)}</small>
+                  <code>{JSON.stringify(setting.value)}</code> <small class="hint">{!setting.no_effect && takesUnit(name) && <Meaning name={name} text={String(setting.value)} />}</small>
                 </td>
                 <td class="hint">
                   <Source vhost={queue.vhost} of={setting} />

@@ -3,7 +3,7 @@ import { useId, useState } from "preact/hooks";
 import { Field } from "../../../components/field";
 import { Meaning } from "../../../components/meaning";
 import { t } from "../../../i18n";
-import type { PolicySetting } from "./settings";
+import { takesUnit, type PolicySetting } from "./settings";
 
 interface Props {
   setting: PolicySetting;
@@ -31,7 +31,6 @@ export function SettingField({ setting, prefix = "", value: first, error = "" }:
       </div>
     );
   }
-  const hasUnit = ["bytes", "ms", "age", "rate"].includes(kind);
   return (
     <Field
       name={key}
@@ -39,7 +38,7 @@ export function SettingField({ setting, prefix = "", value: first, error = "" }:
       value={value}
       inputMode={kind === "count" ? "numeric" : "text"}
       onInput={(event) => setValue(event.currentTarget.value)}
-      hint={<>{about} {hasUnit && <Meaning name={key} text={value} />}</>}
+      hint={<>{about} {takesUnit(key) && <Meaning name={key} text={value} />}</>}
       error={error}
     />
   );

@@ -2,7 +2,6 @@
 import { numberOrText } from "../../../api/limits";
 import type { PolicyKind } from "../../../api/policies";
 import type { Texts } from "../../../i18n/en";
-import { duration, size } from "../../../i18n/format";
 import settingsJson from "./settings.json";
 
 export interface PolicySetting {
@@ -36,12 +35,9 @@ const GROUPS: Record<SettingGroup, PolicySetting["key"][]> = {
 /** The default exchange has no name. In a form, an empty field is one that is not set. */
 const DEFAULT_EXCHANGE = "amq.default";
 
-/** The value in a readable unit, such as "60 min"; empty if none applies. */
-export function humanized(key: string, value: unknown): string {
-  const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
-  const kind = SETTINGS.find((each) => each.key === key)?.kind;
-  if (typeof number !== "number" || number < 1000) return "";
-  return kind === "ms" ? duration(number) : kind === "bytes" ? size(number) : "";
+/** Whether the key takes a duration, a size or a rate. */
+export function takesUnit(key: string): boolean {
+  return SETTINGS.some((each) => each.key === key && ["bytes", "ms", "age", "rate"].includes(each.kind));
 }
 
 /** The settings that make sense for a policy. */
