@@ -11,6 +11,7 @@ from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.oauth.setup import make_token_verifier
 from node.config.settings import load
 from node.runtime.login_gate import STORED_USERS_OFF_TEXT, LoginGate
+from node.runtime.standby.holder import StandbyLogins
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from tests.auth.oauth.signer import AUDIENCE, Signer
@@ -61,3 +62,14 @@ def test_passwords_can_be_switched_off_for_http_alone(tmp_path: Path) -> None:
 
     assert asyncio.run(run()) == [PASSWORDS_OFF_TEXT, Identity("guest")]
     assert asyncio.run(run(http_password_users="guest")) == [Identity("guest")] * 2
+
+
+def test_standby_refuses_passwords_too(tmp_path: Path) -> None:
+    keys = str(Signer().write(tmp_path / "keys"))
+    settings = {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys, "http_password_login": "false"}
+
+    async def no_copy() -> None:
+        return None
+
+    with closing(StandbyLogins(load(None, settings), no_copy, None)) as logins:
+        assert asyncio.run(logins.log_in("guest", "guest", "127.0.0.1")) == PASSWORDS_OFF_TEXT

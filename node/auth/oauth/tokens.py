@@ -28,6 +28,7 @@ HEADER_CONTAINERS_MAX: Final = 100
 NAME_CHARS_MAX: Final = 255
 """As for the users whom the cluster knows."""
 UNKNOWN_KEY_TEXT: Final = "no known key has signed its token"
+MISSING_CLAIM_TEXT: Final = "its token lacks the claim exp or aud"
 WARNED_USERS_MAX: Final = 100
 """Users whose tokens the log names in one period as giving no permissions. It names each of them once."""
 WARNING_PERIOD_S: Final = 600.0
@@ -165,7 +166,7 @@ class TokenVerifier:
     def _identity(self, claims: dict[str, Any], user: str) -> Identity | str:
         server = self._resource_server
         if claims.get("exp") is None or (server.verify_audience and not claims.get("aud")):
-            return "its token lacks the claim exp or aud"
+            return MISSING_CLAIM_TEXT
         ends_s = int(claims["exp"])
         if ends_s <= time.time():
             return "its token has expired"

@@ -14,6 +14,7 @@ from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_cross_site
 from node.auth.oauth.provider_client import ProviderError
 from node.auth.oauth.sign_on import GrantRefused, Json, SignOn
+from node.auth.oauth.tokens import MISSING_CLAIM_TEXT, UNKNOWN_KEY_TEXT
 from node.management.interfaces import StatusSource
 from node.session.access.token_scopes import TryLater, is_token
 
@@ -22,6 +23,10 @@ NO_JWT_TEXT: Final = (
     "the provider's access token is no signed JWT: have it issue one for oauth_resource_server_id, "
     "for which some need an audience or a resource in sso_authorization_params"
 )
+_ADVICE_BY_REFUSAL: Final = {
+    MISSING_CLAIM_TEXT: ": have the provider put oauth_resource_server_id into aud",
+    UNKNOWN_KEY_TEXT: ": oauth_issuer, oauth_keys_url or oauth_keys_file must give the keys of this provider",
+}
 _HEADERS: Final = {"Cache-Control": "no-store", "Referrer-Policy": "no-referrer"}
 
 
@@ -83,7 +88,9 @@ class SignOnHandlers:
         if isinstance(identity, TryLater):
             raise ProviderError(f"the node cannot check the token now: {identity}")
         if isinstance(identity, str):
-            raise GrantRefused(f"the node refuses the login: {identity}")
+            raise GrantRefused(
+                f"the node refuses the login: {identity}{_ADVICE_BY_REFUSAL.get(identity, '')}"
+            )
 
     async def _revoke(self, request: web.Request) -> Json:
         if not (token := (await _read_form(request)).get("token")):

@@ -12,11 +12,13 @@ from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 
 from node.auth.oauth.setup import make_sign_on
+from node.auth.oauth.tokens import MISSING_CLAIM_TEXT
 from node.config.settings import load
 from node.management.http import access
 from node.management.http.server import build
 from node.management.http.sign_on import BODY_BYTES_MAX
 from node.runtime.rabbitmq_compat.sign_on import REDIRECT_PATH
+from tests.auth.oauth.signer import Signer
 from tests.management.status_source import FakeStatusSource
 
 SECRET = "top: secret"
@@ -29,6 +31,11 @@ class Answer(NamedTuple):
     status: int
     text: str
     headers: Mapping[str, str]
+
+
+class RefusingSource(FakeStatusSource):
+    async def identify(self, user: str, password: str, address: str) -> str:
+        return MISSING_CLAIM_TEXT
 
 
 @dataclass
@@ -55,7 +62,7 @@ class Site:
                 "sso_client_id": "ui",
                 "sso_issuer": str(server.make_url("/")),
             }
-            app = build(FakeStatusSource(), sign_on=make_sign_on(load(None, settings | self.settings)))
+            app = build(RefusingSource(), sign_on=make_sign_on(load(None, settings | self.settings)))
             async with TestServer(app) as node, ClientSession(headers=headers) as session:
                 method = "GET" if form is None else "POST"
                 answer = await session.request(method, node.make_url(path), data=form, allow_redirects=False)
@@ -147,6 +154,12 @@ def test_wrong_discovery_document_is_refused(metadata: dict[str, Any], text: str
     answer = Site(metadata=metadata).ask("/sso/settings")
     assert answer.status == 502
     assert text in answer.text
+
+
+def test_token_that_the_node_refuses_is_explained_and_not_passed_on() -> None:
+    answer = Site(body=TOKENS | {"access_token": Signer().token(aud=None)}).ask("/sso/token", CODE)
+    assert answer.status == 400
+    assert json.loads(answer.text)["reason"].endswith("put oauth_resource_server_id into aud")
 
 
 def test_logout_needs_neither_endpoint_of_the_provider() -> None:
