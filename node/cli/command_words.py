@@ -10,14 +10,20 @@ from typing import Final, NamedTuple
 SIMILARITY_MIN: Final = 0.85
 """By it, "lst" is a mistyped "list", but "last" and "store" are names."""
 _OFTEN_MISTYPED: Final = ("create", "delete", "help", "list", "restore", "status", "verify")
-_WORDS: Final = frozenset(
+_ALSO_NAMES: Final = frozenset(
     (
-        *_OFTEN_MISTYPED, "?", "abort", "add", "cancel", "check", "clean", "cleanup", "clear", "collect", "config",
-        "del", "describe", "diff", "disable", "download", "enable", "expire", "export", "forget", "gen", "generate",
-        "get", "history", "import", "info", "init", "inspect", "keygen", "load", "log", "logs", "ls", "make", "now",
-        "pause", "print", "progress", "prune", "purge", "recover", "remove", "renew", "resume", "revoke", "rm",
-        "rotate", "run", "schedule", "set", "show", "size", "start", "state", "stats", "stop", "take", "update",
-        "upload", "usage", "validate", "version", "view", "wait", "watch",
+        "clean", "collect", "config", "diff", "download", "export", "gen", "generate", "import", "init", "load", "log",
+        "logs", "make", "now", "run", "schedule", "set", "start", "state", "stats", "take", "update", "upload",
+        "version",
+    )
+)  # fmt: skip
+"""A script may well call a folder or a user so. They are refused only if somebody types them."""
+_WORDS: Final = _ALSO_NAMES.union(
+    (
+        *_OFTEN_MISTYPED, "?", "abort", "add", "cancel", "check", "cleanup", "clear", "del", "describe", "disable",
+        "enable", "expire", "forget", "get", "history", "info", "inspect", "keygen", "ls", "pause", "print",
+        "progress", "prune", "purge", "recover", "remove", "renew", "resume", "revoke", "rm", "rotate", "show", "size",
+        "stop", "usage", "validate", "view", "wait", "watch",
     )
 )  # fmt: skip
 """Subcommands of this and similar programs. What scripts like to call a folder, such as "daily" or "full", is none."""
@@ -51,7 +57,7 @@ class WordGuard(NamedTuple):
         if any(getattr(options, proof) for proof in self.proofs):
             return None
         is_typed = sys.stdin is not None and sys.stdin.isatty() and sys.stdout.isatty()
-        if self.path_of(options, word).exists() and not is_typed:
+        if not is_typed and (meant in _ALSO_NAMES or self.path_of(options, word).exists()):
             return None
         remedies = filter(None, [self.advice.get(meant), self.remedy.format(word)])
         return f"{word!r} is no command here, so nothing was done: {'; '.join(remedies)}"

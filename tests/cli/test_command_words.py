@@ -66,3 +66,13 @@ def test_existing_folder_serves_a_script_but_not_a_typed_word(
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("sys.stdout.isatty", lambda: True)
     assert "./restore" in refusal(capsys, "backup restore")
+
+
+@pytest.mark.parametrize("line", ["backup now", "backup export", "certs logs", "definitions export config"])
+def test_likely_name_serves_a_script_but_is_refused_if_typed(
+    line: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert PARSER.parse_args(line.split()).run
+    monkeypatch.setattr("sys.stdin.isatty", lambda: True)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    assert "nothing was done" in refusal(capsys, line)
