@@ -11,7 +11,7 @@ from node.broker.queue_arguments import QUEUE_ARGUMENTS, STREAM_SETTINGS, Change
 
 FILE = Path(__file__).parents[3] / "page/src/pages/admin/policies/settings.json"
 SETTINGS: list[dict[str, Any]] = json.loads(FILE.read_text())
-TEXTS = ("text", "exchange")
+TEXTS = ("text", "exchange", "age", "rate")
 EXAMPLES = {
     "max-age": "7D",
     "retain-acked": "24h",
