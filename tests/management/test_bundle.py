@@ -28,16 +28,12 @@ def test_lists_name_settings_that_are_no_secrets() -> None:
 
 def test_new_setting_is_hidden() -> None:
     class Later(Config):
-        new_text: str = SECRET
-        new_table: dict[str, str] = {"a": SECRET}  # noqa: RUF012 - pydantic copies it
+        new_text: str = ""
+        new_table: dict[str, str] | None = None
 
-    shown = shown_settings(Later())
-    assert (shown["new_text"], shown["new_table"], shown["shards"], shown["log_level"]) == (
-        "***",
-        "***",
-        16,
-        "info",
-    )
+    shown = shown_settings(Later(new_text=SECRET, new_table={"a": SECRET}, log_level="debug"))
+    assert [shown[name] for name in ("new_text", "new_table", "default_password")] == ["***"] * 3
+    assert [shown[name] for name in ("shards", "log_level", "ldap_lookup_bind")] == [16, "debug", "as_user"]
 
 
 def test_no_text_outside_the_lists_is_shown() -> None:

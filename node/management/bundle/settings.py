@@ -1,13 +1,15 @@
-"""The settings of a node without its secrets. A setting that holds text is hidden unless a list here names it."""
+"""The settings of a node without its secrets. A text that an operator has set is hidden unless a list names it."""
 
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, get_origin
 from urllib.parse import urlsplit
 
+from pydantic.fields import FieldInfo
+
 from node.broker.metadata.audit.facts import HIDDEN
 from node.config.addresses import Address
-from node.config.settings import Config
+from node.config.settings import SECRETS, Config
 
 SHOWN: Final = frozenset({
     "name", "former_name", "cluster_name", "host", "zone", "peers", "seeds", "proxy_protocol_from", "link_targets",
@@ -25,13 +27,15 @@ URLS: Final = frozenset({
 
 def shown_settings(config: Config) -> dict[str, Any]:
     fields = type(config).model_fields
-    return {name: _shown(name, value, fields[name].annotation) for name, value in vars(config).items()}
+    return {name: _shown(name, value, fields[name]) for name, value in vars(config).items()}
 
 
-def _shown(name: str, value: object, kind: object) -> Any:
+def _shown(name: str, value: object, field: FieldInfo) -> Any:
     if not value or isinstance(value, int):
         return value
-    if name in SHOWN or isinstance(value, Path | Address) or get_origin(kind) is Literal:
+    if name in SHOWN or isinstance(value, Path | Address) or get_origin(field.annotation) is Literal:
+        return _as_json(value)
+    if value == field.default and name not in SECRETS:
         return _as_json(value)
     if name in URLS:
         return list(map(_origin_of, value)) if isinstance(value, tuple) else _origin_of(str(value))

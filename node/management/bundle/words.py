@@ -18,6 +18,7 @@ import cluster
 import node
 from node.broker.metadata.audit.facts import HIDDEN
 from node.management.view.node import NodeView
+from node.sizes import Holder
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 _WORD: Final = r"""[^\s()\[\]{}<>,;:'"`]+"""
@@ -65,7 +66,7 @@ class WordFilter:
 
 
 async def make_filter(view: NodeView) -> WordFilter:
-    names = {""}
+    names = {"", *map(str, Holder)}
     await map_cooperatively(names.add, _names_in(view))
     return WordFilter(await asyncio.to_thread(_vocabulary), names)
 
@@ -84,7 +85,8 @@ def _names_in(view: NodeView) -> Iterator[str]:
         for record in metadata.topology.queues(vhost):
             yield "" if metadata.subscribers.is_session_queue(record.uid) else record.name
         yield from (each.name for each in metadata.topology.exchanges(vhost))
-        yield from (each.name for each in metadata.parameters.in_vhost(vhost))
+        for parameter in metadata.parameters.in_vhost(vhost):
+            yield from (parameter.component, parameter.name)
         for is_operator in (False, True):
             yield from (each.name for each in metadata.policies.in_vhost(vhost, is_operator=is_operator))
 
