@@ -32,13 +32,13 @@ def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def get_from_new_node(api: ApiClient, *path: str) -> Item:
-    """For a resource that release 1.1.0 and a standby lack."""
+    """For a resource that release 1.1.0 lacks."""
     try:
         answer: Item = api.get(*path)
     except NotFound:
         raise RequestError(
-            f"the node at {api.target.where} runs an older release or is a standby, so nothing was read: "
-            "give the URL of an upgraded node of the primary"
+            f"the node at {api.target.where} runs an older release, so nothing was read: "
+            "give the URL of an upgraded node"
         ) from None
     return answer
 
