@@ -4,15 +4,17 @@ import json
 import shlex
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pika
 import pytest
+from paho.mqtt import client as mqtt
 
 from integration import fork_server
-from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
-from integration.helpers.tls_cluster import TlsCluster
+from integration.harness import HOST, PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.tls_cluster import ABOVE, TlsCluster
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -132,6 +134,19 @@ def test_node_that_is_down_passes_nothing_until_it_is_started(cluster: Cluster) 
     assert wait_for(lambda: not found(asked), READY_S_MAX)
 
 
+def test_nodes_on_one_machine(cluster: Cluster) -> None:
+    asked, moved = cluster.nodes[0], cluster.nodes[2]
+    settings = moved.file.read_text()
+    for text, items in (
+        (settings.replace("machine-n3", "machine-n2"), {"nodes", "disks"}),
+        (settings, set()),
+    ):
+        moved.stop()
+        moved.file.write_text(text)
+        cluster.restart(moved)
+        assert wait_for(lambda items=items: found(asked) == items, READY_S_MAX), report_of(asked)["findings"]
+
+
 def test_too_few_replicas(cluster: Cluster) -> None:
     node = cluster.nodes[0]
     warren(node, "replicas 1")
@@ -140,15 +155,42 @@ def test_too_few_replicas(cluster: Cluster) -> None:
     assert found(node) == set()
 
 
-def test_node_with_the_defaults_and_a_secret_in_a_flag(tmp_path: Path) -> None:
-    cluster = Cluster(tmp_path, 1, {"guest_warning": False, "memory_bytes_max": "400MiB"})
+@contextmanager
+def mqtt_clients(port: int, *users: str) -> Iterator[None]:
+    clients = [mqtt.Client(mqtt.CallbackAPIVersion.VERSION2) for _ in users]
+    for client, user in zip(clients, users, strict=True):
+        client.username_pw_set(user, "password")
+        client.connect(HOST, port)
+        client.loop(READY_S_MAX)
+        assert client.is_connected()
+    yield
+    for client in clients:
+        client.disconnect()
+
+
+def test_advice_ends_the_findings_about_settings_and_guest(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, 1, {"guest_warning": False}, is_relayed=False)
     (node,) = cluster.nodes
-    program = "import os, sys; os.execv(sys.executable, [sys.executable, '-m', 'node', *sys.argv[1:], '{}'])"
-    node.program = ("-c", program.format("--mqtt-anonymous-password=in-plain-sight"))
+    port = node.amqp + ABOVE
+    settings = node.file.read_text() + f'mqtt = "{HOST}:{port}"\n'
+    node.file.write_text(settings + 'memory_bytes_max = "400MiB"\n')
+    flag = "--mqtt-anonymous-password=in-plain-sight"
+    arguments = f"[sys.executable, '-m', 'node', *sys.argv[1:], '{flag}']"
+    node.program = ("-c", f"import os, sys; os.execv(sys.executable, {arguments})")
     with cluster:
-        done = node.command("doctor")
-    items = {
-        line.partition(":")[0] for line in done.stdout.split("Passed")[0].splitlines() if line[:1].isalpha()
-    }
-    assert (done.returncode, items) == (1, {"nodes", "zones", "sizing", "guest", "tls", "secrets", "backups"})
-    assert "--mqtt-anonymous-password" in done.stdout and "in-plain-sight" not in done.stdout
+        node.api("PUT", "users/admin", {"password": LOGIN.partition(":")[2], "tags": "administrator"})
+        for user in ("door", "lamp"):
+            node.api("PUT", f"users/{user}", {"password": "password", "tags": ""})
+            node.api("PUT", f"permissions/%2F/{user}", {"configure": "^mqtt-", "write": "", "read": ""})
+        left = {"nodes", "tls", "backups"}
+        with mqtt_clients(port, "door", "lamp"):
+            assert found(node) == left | {"zones", "sizing", "guest", "mqtt-ids", "secrets"}
+        assert "in-plain-sight" not in run(node, "doctor").stdout
+        follow_advice(node)
+        node.stop()
+        node.program = PROGRAM
+        remedies = 'zone = "a"\nmqtt_check_client_id = true\nmqtt_retained_bytes_max = "32MiB"\n'
+        node.file.write_text(settings + remedies + 'memory_bytes_max = "512MiB"\n')
+        cluster.restart(node)
+        with mqtt_clients(port, "door", "lamp"):
+            assert found(node) == left
