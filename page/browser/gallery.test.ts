@@ -25,6 +25,7 @@ const PAGES = {
   trace: ["trace?id=orders-4700", "Timeline"],
   audit: ["audit?user=anna", "coupons"],
   nodes: ["nodes", "All replicas are up."],
+  node: ["nodes/n2", "the program"],
   log: ["log?area=changes", "'guest'"],
   users: ["admin/users", "billing"],
   user: ["admin/users/billing", "invoices"],
@@ -43,7 +44,7 @@ const PAGES = {
   overview: ["overview?last=1m", "3 / 3"],
 } as const;
 
-const IN_MANUAL = ["consumers", "dead-node", "live", "queue", "queues", "trace"];
+const IN_MANUAL = ["consumers", "dead-node", "live", "node", "queue", "queues", "trace"];
 
 /** A picture for docs/. It is WebP, which takes a third of a PNG. */
 async function screenshot(name: string, height = 800): Promise<void> {
@@ -67,7 +68,7 @@ for (const [name, [address, marker]] of Object.entries(PAGES)) {
     await page.getByText(marker).first().waitFor(name === "consumers" ? { timeout: STUCK_TIMEOUT_MS } : {});
     if (name === "audit") await page.locator(".audit summary", { hasText: "deleted" }).click();
     await checkPage(name);
-    await screenshot(name);
+    await screenshot(name, name === "node" ? 950 : 800);
     if (name === "overview" && GALLERY !== undefined) {
       await page.emulateMedia({ colorScheme: "light" });
       await page.setViewportSize({ width: 1200, height: 800 });

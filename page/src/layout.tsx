@@ -72,7 +72,7 @@ function pageFor(path: readonly string[], hasMqtt: boolean, overview: ClusterOve
   if (page === "mqtt") return <MqttPage />;
   if (page === "links") return maySeeLinks() ? <LinksPage /> : <p class="stale">{t.value.links.closed}</p>;
   const tab = CLUSTER_TABS.find((each) => each === page);
-  if (tab !== undefined) return <ClusterPage tab={tab} overview={overview} />;
+  if (tab !== undefined) return <ClusterPage tab={tab} node={path[1]} overview={overview} />;
   if (page === "connections") return vhost === undefined ? <ConnectionsPage /> : <ConnectionPage key={vhost} name={vhost} />;
   if (page === "exchanges") {
     if (vhost === undefined) return <ExchangesPage />;

@@ -9,6 +9,7 @@ import "./styles/links.css";
 import "./styles/live.css";
 import "./styles/streams.css";
 import "./styles/tracing.css";
+import "./styles/node.css";
 import { resumeLogin } from "./api/logins";
 import { App } from "./app";
 

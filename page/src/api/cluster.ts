@@ -14,7 +14,7 @@ export interface Member {
   note: string;
   move: Move | null;
   /** Empty if the node has only one. */
-  processes: { is_up: boolean }[];
+  processes: { name: string; is_up: boolean }[];
 }
 
 export interface Move {
@@ -34,11 +34,28 @@ export interface QueueMove {
   from_shard: number;
   to_shard: number;
   reason: string;
+  /** With its queue, it identifies the move. */
+  since_ms: number;
   state: string;
   /** Both are null until the copy runs. */
   percent: number | null;
   copied_bytes: number | null;
   waits_for: string;
+}
+
+/** Where a queue is, and where it is going. */
+export interface Whereabouts {
+  /** null: the queue is exclusive. */
+  shard: number | null;
+  move: QueueMove | null;
+  given_up: { since_ms: number; cause: string } | null;
+}
+
+/** With neither, the node chooses a shard with room. */
+export interface Destination {
+  shard?: number;
+  /** A queue whose shard it shall share. */
+  with?: string;
 }
 
 export interface Cluster {
@@ -51,6 +68,8 @@ export interface Cluster {
   standby?: Site | null;
   members: Member[];
   moves: Move[];
+  /** The latest nodes that have left. */
+  removed: { name: string }[];
   /** An older release has neither. */
   queue_moves?: QueueMove[];
   why_no_moves?: string[];
@@ -62,6 +81,14 @@ export function drain(name: string): Promise<void> {
 
 export function undrain(name: string): Promise<void> {
   return request(["cluster", "members", name, "drain"], { method: "DELETE" });
+}
+
+export function loadWhereabouts(vhost: string, queue: string, signal: AbortSignal): Promise<Whereabouts> {
+  return request(["queues", vhost, queue, "move"], { signal });
+}
+
+export function beginMove(vhost: string, queue: string, body: Destination): Promise<Whereabouts> {
+  return request(["queues", vhost, queue, "move"], { method: "POST", body });
 }
 
 export function cancelMove(vhost: string, queue: string): Promise<void> {

@@ -1,6 +1,7 @@
 /** The overview's data: `/api/overview`, and with the monitoring tag `/api/nodes`, `/api/status` and `/api/cluster`. */
 import { historyFor, type Row } from "../state/history";
 import { recordLeaders } from "../state/leader-changes";
+import { recordNodeNames } from "../state/node-names";
 import { isMonitor } from "../state/session";
 import { request } from "./client";
 import type { Cluster } from "./cluster";
@@ -38,9 +39,13 @@ export interface NodeRow {
   mem_limit?: number;
   mem_alarm?: boolean;
   disk_free?: number;
+  disk_free_limit?: number;
   disk_free_alarm?: boolean;
   sockets_used?: number;
   alarms?: Alarm[];
+  applications?: { name: string; version: string }[];
+  /** Absent if the node has only one. */
+  processes?: Pick<NodeRow, "name" | "running" | "mem_used" | "mem_limit">[];
   /** Lagging replicas of the shards that this node leads. */
   behind?: { group: number; node: string; lag: number }[];
 }
@@ -78,6 +83,10 @@ export async function loadNodeNames(signal: AbortSignal): Promise<string[]> {
   return (await request<NodeRow[]>(["nodes"], { query: { columns: "name" }, signal })).map(({ name }) => name);
 }
 
+export async function loadShards(signal: AbortSignal): Promise<Shard[]> {
+  return (await request<Status>(["status"], { signal })).shards.filter(({ group }) => group > 0);
+}
+
 export const OVERVIEW = "overview";
 
 export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview> {
@@ -91,6 +100,7 @@ export async function loadOverview(signal: AbortSignal): Promise<ClusterOverview
     isMonitor() && history.isOld() ? request<{ rows: Row[] }>(["history"]) : null,
     isMonitor() ? null : seed(history, ["overview"]),
   ]);
+  recordNodeNames(nodes?.map(({ name }) => name) ?? []);
   recordLeaders(status?.shards ?? []);
   if (stored !== null) history.begin(stored.rows);
   const { message_stats: stats, queue_totals: totals } = overview;

@@ -1,7 +1,9 @@
 /** The properties and headers of a message, as names and values. */
+import type { ComponentChildren } from "preact";
 import { escapeUnprintable } from "./payload";
 
-export function Values({ of }: { of: readonly (readonly [string, unknown])[] }) {
+/** `children`: more rows, whose values are not plain text. */
+export function Values({ of, children }: { of: readonly (readonly [string, unknown])[]; children?: ComponentChildren }) {
   return (
     <dl class="values">
       {of.map(([name, value], index) => (
@@ -10,6 +12,7 @@ export function Values({ of }: { of: readonly (readonly [string, unknown])[] }) 
           <dd>{escapeUnprintable(typeof value === "string" ? value : JSON.stringify(value))}</dd>
         </div>
       ))}
+      {children}
     </dl>
   );
 }

@@ -7,6 +7,7 @@ import { live } from "./live/en";
 import { log } from "./log/en";
 import { members } from "./members/en";
 import { mqtt } from "./mqtt/en";
+import { node, queueShard } from "./node/en";
 import { standby } from "./standby/en";
 import { dedupIds, keys, replay, streams } from "./streams/en";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/en";
@@ -123,6 +124,8 @@ export const en = {
   },
   members,
   standby,
+  node,
+  queueShard,
   nodes: {
     title: "Nodes",
     name: "Node",

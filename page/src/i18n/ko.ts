@@ -8,6 +8,7 @@ import { live } from "./live/ko";
 import { log } from "./log/ko";
 import { members } from "./members/ko";
 import { mqtt } from "./mqtt/ko";
+import { node, queueShard } from "./node/ko";
 import { standby } from "./standby/ko";
 import { dedupIds, keys, replay, streams } from "./streams/ko";
 import { attention, audit, books, latency, reasons, trace } from "./tracing/ko";
@@ -120,6 +121,8 @@ export const ko: Texts = {
   },
   members,
   standby,
+  node,
+  queueShard,
   nodes: {
     title: "노드",
     name: "노드",

@@ -3,6 +3,7 @@ import { CONSUMERS, type Consumer } from "../api/queues";
 import { clientOf, ConsumerState } from "../components/consumer-state";
 import { FilterSelect } from "../components/filter-select";
 import { ListPage, useList } from "../components/list-page";
+import { NodeLink } from "../components/node-link";
 import { QueueLink } from "../components/queue-link";
 import { Table } from "../components/table";
 import { t } from "../i18n";
@@ -50,7 +51,7 @@ function Row({ consumer }: { consumer: Consumer }) {
     <tr class={consumer.state === "stuck" ? "is-stuck" : ""}>
       <th scope="row" class="named">
         <a href={linkTo(["connections", channel.connection_name])}>{clientOf(consumer)}</a>
-        <div class="hint">{[consumer.consumer_tag, channel.user, channel.node].join(" · ")}</div>
+        <div class="hint">{consumer.consumer_tag} · {channel.user} · <NodeLink name={channel.node} /></div>
       </th>
       <td class="named" data-label={columns.queue}><QueueLink {...consumer.queue} /></td>
       <td class="named"><ConsumerState consumer={consumer} /></td>

@@ -19,7 +19,7 @@ export function Alarms({ alarms, isExpanded }: { alarms: readonly MergedAlarm[];
   }
   return (
     <details class="alarms banner">
-      <summary><strong>{texts.alarmCount(count(alarms.length))}</strong> <span><NodeText text={first.text} /></span></summary>
+      <summary><strong>{texts.alarmCount(count(alarms.length))}</strong> <span><NodeText text={first.text} hasLinks={false} /></span></summary>
       <AlarmList alarms={alarms} />
     </details>
   );

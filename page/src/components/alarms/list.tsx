@@ -10,7 +10,7 @@ export function AlarmList({ alarms }: { alarms: readonly MergedAlarm[] }) {
     <ul>
       {alarms.map(({ name, text, nodes, since_ms }) => (
         <li key={name + text}>
-          {nodes.length > 0 && `${nodes.join(", ")}: `}<strong><NodeText text={text} /></strong>{" "}
+          {nodes.length > 0 && <NodeText text={`${nodes.join(", ")}: `} />}<strong><NodeText text={text} /></strong>{" "}
           {since_ms !== null && `(${since(timestamp(since_ms))})`}
           {Object.hasOwn(advice, name) && <p><NodeText text={advice[name] ?? ""} /></p>}
         </li>

@@ -7,6 +7,7 @@ import { errorMessage } from "../../i18n/error-message";
 import { count } from "../../i18n/format";
 import { formValues } from "../../hooks/action";
 import { route, setQuery } from "../../state/router";
+import { NodeText } from "../node-text";
 import { LiveMessage } from "./message";
 import { useFeed } from "./use-feed";
 
@@ -41,7 +42,7 @@ export function LiveView({ kind, poll }: { kind: "exchange" | "topic"; poll: Pol
       </div>
       <p class="hint">{texts[kind].about}</p>
       {error !== null && <p class="stale" role="alert">{error instanceof ApiError && error.status === 401 ? texts.forbidden : errorMessage(error)}</p>}
-      {isWatching && feed.unreachable.length > 0 && <p class="standing-warning" role="status">{texts.unreachable(feed.unreachable.join(", "))}</p>}
+      {isWatching && feed.unreachable.length > 0 && <p class="standing-warning" role="status"><NodeText text={texts.unreachable(feed.unreachable.join(", "))} /></p>}
       {isWatching && feed.entries.length === 0 && <p class="waiting">{texts.waiting}</p>}
       <ul class="plain messages">
         {feed.entries.map((entry) => ("message" in entry

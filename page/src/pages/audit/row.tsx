@@ -1,5 +1,6 @@
 /** One change as a line, which expands to where it came from and what was there before. */
 import type { AuditRecord } from "../../api/audit";
+import { NodeLink } from "../../components/node-link";
 import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { dateTime, timestamp } from "../../i18n/format";
@@ -10,7 +11,7 @@ export function AuditRow({ record }: { record: AuditRecord }) {
   const { before, after } = record;
   const origin = [
     [texts.time, dateTime(record.at_ms)], [texts.cause, record.cause], [t.value.connection.address, record.address],
-    [t.value.mqtt.columns.protocol, record.protocol], [t.value.connections.columns.name, record.connection], [t.value.nodes.name, record.node],
+    [t.value.mqtt.columns.protocol, record.protocol], [t.value.connections.columns.name, record.connection],
     [texts.names, record.names.join(", ")],
   ] as const;
   const fields = Object.keys({ ...before, ...after });
@@ -23,7 +24,9 @@ export function AuditRow({ record }: { record: AuditRecord }) {
           <strong>{authorOf(record)}</strong>
           <span>{escapeUnprintable(record.text)}</span>
         </summary>
-        <Values of={origin.filter(([, value]) => value)} />
+        <Values of={origin.filter(([, value]) => value)}>
+          {record.node && <div><dt>{t.value.nodes.name}</dt><dd><NodeLink name={record.node} /></dd></div>}
+        </Values>
         {fields.length > 0 && (
           <table class="figures">
             <thead><tr><td />{before && <th>{texts.before}</th>}{after && <th>{texts.after}</th>}</tr></thead>

@@ -1,5 +1,6 @@
 /** A connection's client, user, state and traffic. */
 import type { ConnectionDetails } from "../../api/connections";
+import { NodeLink } from "../../components/node-link";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
@@ -17,7 +18,7 @@ export function Summary({ connection }: { connection: ConnectionDetails }) {
     ...(connection.container_id ? [[texts.container, connection.container_id]] : []),
     [t.value.connections.columns.user, connection.user],
     [texts.vhost, connection.vhost],
-    [t.value.connections.columns.node, connection.node],
+    [t.value.connections.columns.node, <NodeLink name={connection.node} />],
     [texts.state, texts.states[connection.state] ?? connection.state],
     [texts.opened, timestamp(connection.connected_at)],
     [t.value.connections.columns.received, size(connection.recv_oct_details.rate)],

@@ -1,5 +1,6 @@
 /** Connections as rows. They can be selected. */
 import type { Connection } from "../../api/connections";
+import { NodeLink } from "../../components/node-link";
 import { RowCheckbox } from "../../components/row-checkbox";
 import { Table } from "../../components/table";
 import { linkTo } from "../../state/router";
@@ -37,7 +38,7 @@ export function ConnectionsTable({ connections, selection }: Props) {
           <th scope="row"><a href={linkTo(["connections", each.name])}>{each.user_provided_name ?? each.client_id ?? each.name}</a></th>
           <td>{each.protocol}</td>
           <td>{each.user}</td>
-          <td>{each.node}</td>
+          <td><NodeLink name={each.node} /></td>
           <td class="n">{each.client_id === undefined ? count(each.channels) : "–"}</td>
           <td class="n">{size(each.recv_oct_details.rate)}</td>
           <td class="n">{size(each.send_oct_details.rate)}</td>

@@ -1,5 +1,6 @@
 /** A link as a row: its ends, its state with the reason, and its numbers. */
 import type { Link } from "../../api/links";
+import { NodeLink } from "../../components/node-link";
 import { t } from "../../i18n";
 import { count, duration, formatRate, timestamp } from "../../i18n/format";
 import { LinkActions } from "./actions";
@@ -15,12 +16,11 @@ export function LinkRow({ link, onChange }: { link: Link; onChange: () => void }
     texts.types[link.type] ?? link.type,
     link.component === "federation-upstream" && texts.upstream(link.parameter),
     link.vhost !== "/" && link.vhost,
-    link.node,
   ];
   return (
     <tr>
       <th scope="row">
-        <bdi>{link.name}</bdi> <small class="hint">{about.filter(Boolean).join(" · ")}</small>
+        <bdi>{link.name}</bdi> <small class="hint">{about.filter(Boolean).join(" · ")}{link.node && <> · <NodeLink name={link.node} /></>}</small>
         {link.source !== "" && (
           <dl>
             <dt>{texts.from}</dt><dd>{link.source}</dd>

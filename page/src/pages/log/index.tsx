@@ -4,6 +4,8 @@ import { AREAS, LINES_MAX, loadLog } from "../../api/log";
 import { loadNodeNames } from "../../api/overview";
 import { FilterSelect } from "../../components/filter-select";
 import { LoadStatus } from "../../components/load-status";
+import { NodeLink } from "../../components/node-link";
+import { NodeText } from "../../components/node-text";
 import { Search } from "../../components/search";
 import { route, setQuery } from "../../state/router";
 import { useLive } from "../../hooks/live";
@@ -32,7 +34,7 @@ export function LogPage() {
           <input type="checkbox" checked={isFollowed} onChange={(event) => setFollowed(event.currentTarget.checked)} /> {texts.follow}
         </label>
       </div>
-      {result !== null && result.unreachable.length > 0 && <p class="stale">{texts.unreachable(result.unreachable.join(", "))}</p>}
+      {result !== null && result.unreachable.length > 0 && <p class="stale"><NodeText text={texts.unreachable(result.unreachable.join(", "))} /></p>}
       {result !== null && (
         <section class="card" aria-label={texts.title}>
           {result.lines.length === 0 && <p class="hint">{texts.none}</p>}
@@ -40,7 +42,7 @@ export function LogPage() {
             {result.lines.map(({ node, number, at_ms: at, level, area, message }) => (
               <li key={`${node} ${number} ${at}`} class={level}>
                 <span class="hint">{timestamp(at)}</span>
-                <span>{node}</span>
+                <span><NodeLink name={node} /></span>
                 <span>{level}</span>
                 <span class="hint">{area}</span>
                 <code>{message}</code>

@@ -14,7 +14,7 @@ export function Moves({ moves, ofQueues }: { moves: readonly Move[]; ofQueues: r
         const title = texts.kinds[kind](node ?? "");
         return (
           <li key={`${kind} ${node}`}>
-            <strong>{title}</strong>
+            <strong><NodeText text={title} /></strong>
             {done !== null && <progress aria-label={title} value={done} max={groups} />}
             {done !== null && <span class="hint">{texts.progress(count(done), count(groups))}</span>}
             {copied !== null && <span class="hint">{texts.copied(size(copied))}</span>}

@@ -1,5 +1,7 @@
 /** One shard: its leader and its replicas, those that are down, missing or lagging, and a recent change of leader. */
 import type { Shard } from "../../api/overview";
+import { NodeLink } from "../../components/node-link";
+import { NodeText } from "../../components/node-text";
 import { leaderChanges } from "../../state/leader-changes";
 import { t } from "../../i18n";
 import { count, dateTime } from "../../i18n/format";
@@ -23,13 +25,13 @@ export function ShardTile({ shard, wanted, behind }: Props) {
   return (
     <li class={leader === null ? "bad" : lacksReplica(shard, wanted) ? "warn" : change && "moved"}>
       <span>{group === 0 ? texts.metadata : texts.name(count(group))}</span>
-      <strong>{leader ?? texts.none}</strong>
-      <small>{followers.map(({ node, role }) => (role === "learner" ? `(${node})` : node)).join(", ")}</small>
-      {replicas.filter(({ is_up }) => !is_up).map(({ node }) => <small key={node} class="lacking">{texts.down(node)}</small>)}
+      <strong>{leader === null ? texts.none : <NodeLink name={leader} />}</strong>
+      <small><NodeText text={followers.map(({ node, role }) => (role === "learner" ? `(${node})` : node)).join(", ")} /></small>
+      {replicas.filter(({ is_up }) => !is_up).map(({ node }) => <small key={node} class="lacking"><NodeText text={texts.down(node)} /></small>)}
       {missing > 0 && <small class="lacking">{texts.missing(count(missing))}</small>}
-      {behind.map(({ node, lag }) => <small key={node} class="lacking">{texts.behind(node, count(lag))}</small>)}
+      {behind.map(({ node, lag }) => <small key={node} class="lacking"><NodeText text={texts.behind(node, count(lag))} /></small>)}
       <small>{group > 0 && texts.queues(count(shard.queues))}</small>
-      {change !== undefined && <small title={dateTime(change.atMs)}>{texts.before(change.from)}</small>}
+      {change !== undefined && <small title={dateTime(change.atMs)}><NodeText text={texts.before(change.from)} /></small>}
     </li>
   );
 }

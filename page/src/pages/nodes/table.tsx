@@ -1,14 +1,15 @@
 /** The table of nodes: state, votes, resources and uptime; below it their moves. */
-import type { Cluster, Member } from "../../api/cluster";
+import type { Cluster } from "../../api/cluster";
 import type { NodeRow, Shard } from "../../api/overview";
+import { NodeLink } from "../../components/node-link";
 import { NodeText } from "../../components/node-text";
-import { linkTo } from "../../state/router";
 import { isAdministrator } from "../../state/session";
 import { t } from "../../i18n";
 import { count, duration, size, timestamp } from "../../i18n/format";
 import { DrainButton } from "./drain-button";
 import { Moves } from "./moves";
 import { Processor } from "./processor";
+import { MemberState, placeOf } from "./state";
 
 export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: readonly NodeRow[]; shards: readonly Shard[] }) {
   const { nodes: texts, members: more } = t.value;
@@ -34,16 +35,12 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
           </thead>
           <tbody>
             {members.map((member) => {
-              const { name, state, processes, votes, votes_wanted: wanted } = member;
+              const { name, processes, votes, votes_wanted: wanted } = member;
               const node = nodes.find((each) => each.name === name);
               return (
                 <tr key={name} class={node?.running ? "" : "is-down"}>
-                  <th scope="row"><a href={linkTo(["log"], { node: name })}>{name}</a></th>
-                  <td>
-                    <span class={node?.running ? "up" : "down"}>{node?.running ? texts.running : texts.down}</span>
-                    {state !== "active" && `, ${more.states[state]}`}
-                    {processes.length > 1 && `, ${more.processes(count(processes.filter((each) => each.is_up).length), count(processes.length))}`}
-                  </td>
+                  <th scope="row"><NodeLink name={name} /></th>
+                  <td><MemberState member={member} isRunning={node?.running ?? false} /></td>
                   {hasPlaces && <td>{placeOf(member) || "–"}</td>}
                   <td class="n">{count(votes)}{votes !== wanted && ` → ${count(wanted)}`}</td>
                   <td class="n">{count(shards.filter(({ group, leader }) => group > 0 && leader === name).length)}</td>
@@ -61,15 +58,11 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
           </tbody>
         </table>
       </div>
-      {members.filter(({ note }) => note !== "").map(({ name, note }) => <p key={name} class="hint">{name} <NodeText text={note} />.</p>)}
+      {members.filter(({ note }) => note !== "").map(({ name, note }) => <p key={name} class="hint"><NodeText text={`${name} ${note}.`} /></p>)}
       {cluster.why_no_moves?.map((text) => <p key={text} class="hint"><NodeText text={text} /></p>)}
       <Moves moves={cluster.moves} ofQueues={cluster.queue_moves ?? []} />
     </section>
   );
-}
-
-function placeOf({ zone, host }: Member): string {
-  return [zone, host].filter(Boolean).join(", ");
 }
 
 /** A node that is down has no figures. */

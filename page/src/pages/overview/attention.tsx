@@ -5,6 +5,7 @@ import { rate } from "../../api/stats";
 import { Card } from "../../components/card";
 import { clientOf, reasonOf } from "../../components/consumer-state";
 import { LoadStatus } from "../../components/load-status";
+import { NodeText } from "../../components/node-text";
 import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
 import { count, formatRate } from "../../i18n/format";
@@ -38,7 +39,7 @@ export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview
       <p class="calm">
         {calm.map((text) => <span key={text} class="good">{text}</span>)}
         {unroutable > 0 && <span class="hint"><a href={linkTo(["trace"])}>{texts.unroutable(formatRate(unroutable))}</a></span>}
-        {silent.length > 0 && <span class="hint">{texts.silent(silent.join(", "))}</span>}
+        {silent.length > 0 && <span class="hint"><NodeText text={texts.silent(silent.join(", "))} /></span>}
       </p>
       {failed && <LoadStatus of={failed} />}
       <div class="attention">

@@ -7,6 +7,7 @@ import { rate } from "../../api/stats";
 import { Bindings } from "../../components/bindings";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
+import { NodeText } from "../../components/node-text";
 import { Tabs } from "../../components/tabs";
 import { t } from "../../i18n";
 import { duration } from "../../i18n/format";
@@ -53,7 +54,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
               <Pause queue={queue} onChange={live.reload} />
             </div>
           )}
-          {queue.state === "down" && <p class="alarms" role="status">{t.value.queue.down(queue.members.join(", "))}</p>}
+          {queue.state === "down" && <p class="alarms" role="status"><NodeText text={t.value.queue.down(queue.members.join(", "))} /></p>}
           <Figures queue={queue} />
           <Tabs
             label={t.value.queue.tabs.name}

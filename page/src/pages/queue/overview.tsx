@@ -13,6 +13,7 @@ import { QueueLatency } from "./latency";
 import { Pause } from "./pause";
 import { RetainedMessages } from "./retained";
 import { Settings } from "./settings-table";
+import { QueueShard } from "./shard";
 import { Readers } from "./stream/readers";
 
 export function QueueOverview({ queue, history, onChange }: { queue: Queue; history: History; onChange: () => void }) {
@@ -33,6 +34,7 @@ export function QueueOverview({ queue, history, onChange }: { queue: Queue; hist
         <Consumers queue={queue}>{!queue.pause && <Pause queue={queue} onChange={onChange} />}</Consumers>
         <Settings queue={queue} onChange={onChange} />
       </div>
+      {!queue.exclusive && <QueueShard queue={queue} />}
       <DangerZone queue={queue} onChange={onChange} />
     </>
   );

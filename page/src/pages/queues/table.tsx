@@ -1,5 +1,6 @@
 /** Queues as rows. */
 import type { Queue } from "../../api/queues";
+import { NodeLink } from "../../components/node-link";
 import { rate } from "../../api/stats";
 import { SortableHeader } from "../../components/sortable-header";
 import { RowCheckbox } from "../../components/row-checkbox";
@@ -47,7 +48,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; s
               <td class="n">{formatRate(rate(queue.message_stats, "deliver_get"))}</td>
               <td class="n">{count(queue.consumers)}</td>
               <td class="n">{queue.shard ?? "–"}</td>
-              <td>{queue.leader ?? "–"}</td>
+              <td>{queue.leader ? <NodeLink name={queue.leader} /> : "–"}</td>
             </tr>
           ))}
         </tbody>

@@ -2,6 +2,7 @@
 import { loadTrace, traceableId } from "../../api/trace";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
+import { NodeLink } from "../../components/node-link";
 import { NodeText } from "../../components/node-text";
 import { t } from "../../i18n";
 import { dateTime, timeOfDay, timestamp } from "../../i18n/format";
@@ -54,7 +55,7 @@ export function Answer({ id }: { id: string }) {
                 <time title={dateTime(each.at_ms)}>{timeOfDay(each.at_ms)}</time>
                 <span><Place of={each} /></span>
                 <span class="what">{escapeUnprintable(each.text)} <code>{otherId(each)}</code></span>
-                <span class="hint">{each.node}, {timestamp(each.at_ms)}</span>
+                <span class="hint"><NodeLink name={each.node} />, {timestamp(each.at_ms)}</span>
               </li>
             ))}
           </ol>

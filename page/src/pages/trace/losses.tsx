@@ -2,6 +2,7 @@
 import { loadLosses, newestOfEachKind } from "../../api/trace";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
+import { NodeText } from "../../components/node-text";
 import { t } from "../../i18n";
 import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
@@ -17,7 +18,7 @@ export function LossList({ vhost, queue }: { vhost: string | undefined; queue: s
   const about = queue ? texts.sample : texts.newest;
   return (
     <Card title={queue ? texts.lossesOf(queue) : texts.losses} more={Boolean(queue) && [texts.allLosses, linkTo(["trace"])]}>
-      <p class="hint">{events?.length === 0 ? texts.noLosses : about} {silent.length > 0 && t.value.attention.silent(silent.join(", "))}</p>
+      <p class="hint">{events?.length === 0 ? texts.noLosses : about} {silent.length > 0 && <NodeText text={t.value.attention.silent(silent.join(", "))} />}</p>
       <LoadStatus of={live} />
       <ul class="plain short one-line">{shown?.map((loss, index) => <Loss key={index} loss={loss} />)}</ul>
     </Card>
