@@ -84,19 +84,22 @@ class PublishTracer(ControlLoop):
     def unroutable(self, session: ClientConnection, count: int, packed: bytes, *, is_returned: bool) -> None:
         """Note messages that found no queue, and whether they were only for those who listen at the moment.
 
-        That takes two signs. The publisher has marked them as transient, and does not want them back. And the exchange
-        is one whose listeners come and go: it broadcasts, or is not durable.
+        That takes two signs, from a publisher that does not want them back. They are transient, and their exchange
+        broadcasts or is not durable. Or it is a fanout that is not durable, where no key can be wrong.
         """
         name = destination_of(packed)[0]
         exchange = None if is_returned else self._node.metadata.topology.exchange(session.vhost, name)
-        has_listeners = exchange is not None and (exchange.type in BROADCAST_TYPES or not exchange.durable)
-        test = _is_transient if has_listeners and _is_transient(packed, 0) else None
+        if exchange is not None and exchange.type == "fanout" and not exchange.durable:
+            self.unheard(session, name, count, lambda: packed)
+            return
+        is_optional = exchange is not None and (exchange.type in BROADCAST_TYPES or not exchange.durable)
+        test = _is_transient if is_optional and _is_transient(packed, 0) else None
         self.dropped(session, name, count, lambda: packed, is_for_listeners=test)
 
     def unheard(
         self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes]
     ) -> None:
-        """Note messages without a subscriber, in a protocol in which all are only for those who subscribe."""
+        """Note unroutable messages of which all were only for those who listen, as in MQTT."""
         self.dropped(session, exchange, count, read, is_for_listeners=lambda _packed, _offset: True)
 
     def dropped(

@@ -137,9 +137,10 @@ def losses_of(scene: Scene, query: str = "") -> list[str]:
 
 def test_unroutable_message_is_a_loss_unless_it_was_only_for_listeners(scene: Scene) -> None:
     flags = {"durable": False, "auto_delete": False, "internal": False}
-    scene.core.submit(0, changes.declare_exchange(0, "/", "replies", "direct", arguments={}, **flags))
+    for name, kind in (("replies", "direct"), ("control", "fanout")):
+        scene.core.submit(0, changes.declare_exchange(0, "/", name, kind, arguments={}, **flags))
     scene.run()
-    for exchange in ("amq.topic", "amq.fanout", "replies", "amq.direct", ""):
+    for exchange in ("amq.topic", "amq.fanout", "replies", "control", "amq.direct", ""):
         for mode in (1, 2, None):  # in one burst
             properties = BasicProperties(message_id=f"{exchange}:{mode}", delivery_mode=mode)
             scene.amqp.publish(1, exchange, "key", b"", properties)
@@ -148,8 +149,15 @@ def test_unroutable_message_is_a_loss_unless_it_was_only_for_listeners(scene: Sc
     scene.amqp.publish(1, "amq.topic", "key", b"", wanted, mandatory=True)
     scene.run()
     everything = losses_of(scene, "all=true")
-    assert len(everything) == 16
-    assert set(everything) - set(losses_of(scene)) == {"amq.topic:1", "amq.fanout:1", "replies:1"}
+    assert len(everything) == 19
+    assert set(everything) - set(losses_of(scene)) == {
+        "amq.topic:1",
+        "amq.fanout:1",
+        "replies:1",
+        "control:1",
+        "control:2",
+        "control:None",
+    }
     answer = scene.trace("amq.topic:1")
     assert (answer["verdict"], answer["events"][0]["is_loss"]) == ("left", False)
     assert "only for those who listen" in answer["summary"]
