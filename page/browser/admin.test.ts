@@ -154,6 +154,8 @@ test("a queue leads to the policy that its settings come from", async () => {
   assert.equal(await page.getByLabel("message-ttl").inputValue(), "3600000");
   await page.getByLabel("retain-acked", { exact: true }).fill("1h");
   await page.getByRole("button", { name: "Save" }).click();
+  await page.getByRole("dialog").getByText("a change of its argument sets the stricter 5").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Make the change" }).click();
   await page.getByText("Saved.").waitFor();
   await page.getByRole("button", { name: "Delete policy" }).click();
   await page.getByRole("dialog").getByText("retain-acked ends").waitFor();

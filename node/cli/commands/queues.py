@@ -136,7 +136,7 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
     }
     is_new = api.put("queues", options.vhost or "/", options.queue, body=body)
     print_line(f"queue {options.queue} {'declared' if is_new else 'was there already'}")
-    print_meanings(dict(options.argument))
+    print_meanings({name: value for name, value in options.argument if name.startswith("x-")})
 
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:

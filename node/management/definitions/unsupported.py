@@ -41,9 +41,11 @@ def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
         super_streams.MARKER_ARGUMENT,
         *(exchange_type.fixed_arguments if exchange_type is not None else ()),
     )
-    return (
-        _no_effect_text("argument", key) for key in arguments if key.startswith("x-") and key not in effective
-    )
+    for key in arguments:
+        if key.startswith("x-") and key not in effective:
+            yield _no_effect_text("argument", key) + (
+                f": write {ALTERNATE!r}" if key == f"x-{ALTERNATE}" else ""
+            )
 
 
 def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:

@@ -9,7 +9,7 @@ from node.broker.argument_conflicts import find_conflicts
 from node.broker.argument_tables import Arguments, decode_table
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS, RETAIN_ACKED_ARGUMENT
 from node.broker.metadata.policies.policy import Policy
-from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import LIMIT_SORT_KEYS
 from node.management.effects.proposal import Record, Touched, kind_of, noun_of, winner_of
 from node.management.effects.remedies import commands_to_set, outranking, policy_command
@@ -172,10 +172,9 @@ def _unmet(touched: Touched, values: Arguments, policy: Policy | None) -> Iterat
         return
     found = settings_in_force(touched.after)
     ignored = {each.name: each for each in found.ignored}
-    warned = _losers(touched.after) - _losers(touched.before) if touched.before else set()
     for name, value in values.items():
         key = name.removeprefix("x-")
-        if value is None or f"x-{key}" in warned:
+        if value is None or (key not in found.in_force and _is_new_loser(touched, f"x-{key}")):
             continue
         winner = (ignored.get(name) if policy is None else None) or found.in_force.get(key)
         winner = winner or ignored.get(f"x-{key}") or ignored.get(key)
@@ -188,11 +187,15 @@ def _unmet(touched: Touched, values: Arguments, policy: Policy | None) -> Iterat
             yield name, value, winner
 
 
-def _losers(record: Record) -> set[str]:
-    """A new one is among the warnings."""
-    if isinstance(record, ExchangeRecord):
-        return set()
-    return {each.loser for each in find_conflicts(decode_table(record.effective_arguments))}
+def _is_new_loser(touched: Touched, name: str) -> bool:
+    """Of a conflict between arguments. That is among the warnings."""
+    if not (isinstance(touched.before, QueueRecord) and isinstance(touched.after, QueueRecord)):
+        return False
+    was, now = [
+        any(each.loser == name for each in find_conflicts(decode_table(record.effective_arguments)))
+        for record in (touched.before, touched.after)
+    ]
+    return now and not was
 
 
 def _is_meant_for(key: str, record: Record) -> bool:

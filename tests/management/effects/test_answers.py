@@ -130,6 +130,7 @@ def test_declaration_names_the_arguments_that_are_not_in_force(served: ApiDriver
     output = capsys.readouterr()
     assert output.out == "queue jobs declared\n" and output.err.count("warning") == 2
     assert "did you mean x-delivery-rate?" in output.err and "sets the stricter 5" in output.err
+    assert "per minute" not in output.err
 
 
 def test_import_names_the_older_policy_that_hides_one_of_the_file() -> None:

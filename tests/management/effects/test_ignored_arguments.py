@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.cli.effects import describe_ignored_arguments
+from node.management.api.warnings import HEADER
 from node.management.effects.names import nearest_argument
 from tests.management.api.client import ApiDriver
 from tests.management.api.resources.config.policies import POLICY, QUEUE, policy
@@ -87,3 +88,15 @@ def test_refusal_of_a_misspelled_name_suggests_the_right_one() -> None:
         "max-length?",
         "",
     ]
+
+
+def test_exchange_names_an_argument_without_effect() -> None:
+    api = ApiDriver()
+    answer = api("PUT", "exchanges/%2F/wrong", {"arguments": {"x-alternate-exchange": "rest"}})
+    assert answer.status == 201 and answer.headers[HEADER].endswith("write 'alternate-exchange'")
+    for kind, arguments in (
+        ("direct", {"alternate-exchange": "a"}),
+        ("x-delayed-message", {"x-delayed-type": "topic"}),
+    ):
+        answer = api("PUT", f"exchanges/%2F/{kind}", {"type": kind, "arguments": arguments})
+        assert answer.status == 201 and HEADER not in answer.headers

@@ -14,6 +14,10 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import exchange_policy_fields
 from node.management.api.responses.pagination import Listing
+from node.management.api.warnings import add_warnings
+from node.management.definitions.unsupported import ignored_exchange_arguments
+from node.management.effects.outcome import Outcome
+from node.management.effects.overrides import Override
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
@@ -72,6 +76,11 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         is_new = request.metadata.topology.exchange(request.vhost, name) is None
         async with request.client() as client:
             await client.run(declare.declare_exchange, "exchange", name, body.type, body.arguments, **flags)
+        ignored = [
+            Override("exchange", request.vhost, reason, names=[name])
+            for reason in ignored_exchange_arguments(body.type, body.arguments)
+        ]
+        add_warnings(request, Outcome(1, overridden=ignored))
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
