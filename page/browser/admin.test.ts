@@ -148,7 +148,8 @@ test("a queue leads to the policy that its settings come from", async () => {
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("link", { name: "jobs" }).click();
   const row = page.getByRole("row", { name: "message-ttl" });
-  assert.equal(await row.textContent(), `message-ttl3600000 60 minpolicy ${NAME}`);
+  await row.getByText("= 1 hour").waitFor();
+  assert.equal(await row.textContent(), `message-ttl3600000 = 1 hourpolicy ${NAME}`);
   await row.getByRole("link").click();
   await page.getByRole("heading", { name: NAME }).waitFor();
   assert.equal(await page.getByLabel("message-ttl").inputValue(), "3600000");
