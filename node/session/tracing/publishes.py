@@ -99,7 +99,7 @@ class PublishTracer(ControlLoop):
     def unheard(
         self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes]
     ) -> None:
-        """Note unroutable messages of which all were only for those who listen, as in MQTT."""
+        """Note unroutable messages of which all were only for those who listen."""
         self.dropped(session, exchange, count, read, is_for_listeners=lambda _packed, _offset: True)
 
     def dropped(
