@@ -64,7 +64,7 @@ def test_body_without_required_keys_is_rejected(api: ApiDriver, method: str, pat
     assert api(method.upper(), fill(path), {}).status == 400
 
 
-VALUES = {"string": LONG, "integer": 1 << 70, "object": {LONG: 1 << 70}, "array": [LONG]}
+VALUES = {"string": LONG, "boolean": True, "integer": 1 << 70, "object": {LONG: 1 << 70}, "array": [LONG]}
 
 
 def large(schema: Any) -> Any:
