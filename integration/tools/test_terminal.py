@@ -138,7 +138,7 @@ def test_queue_is_summarized_and_sampled(cluster: Cluster) -> None:
 
 def test_status_begins_with_what_is_wrong(tmp_path: Path) -> None:
     with Cluster(tmp_path) as cluster:
-        first, _, third = cluster.nodes
+        first, second, third = cluster.nodes
         first.api("PUT", f"queues/%2F/{'long' * 50}", {})
         assert wait_for(lambda: not first.status()["alarms"], READY_S_MAX)
         healthy = shown(first, "status")
@@ -153,4 +153,6 @@ def test_status_begins_with_what_is_wrong(tmp_path: Path) -> None:
         assert wait_for(lambda: "disk" in [each["name"] for each in first.status()["alarms"]], READY_S_MAX)
         problems = shown(first, "status").partition("\n\n")[0]
         assert problems.startswith("n3 is down")
-        assert "\nALARM disk, for " in problems
+        assert "\nALARM disk on n1, for " in problems
+        assert wait_for(lambda: "\nALARM disk on n1, for " in shown(second, "status"), READY_S_MAX)
+        assert "peer_alarms" not in second.command("status", "--json").stdout

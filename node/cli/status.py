@@ -31,20 +31,21 @@ def add_status(commands: Commands) -> None:
 
 def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> int:
     """Print the status as one node sees it. `url`: see `locate`."""
-    given = locate(url)
+    given, is_summary = locate(url), sys.stdout.isatty() and not (as_json or has_all)
+    path = "/status?peer_alarms=true" if is_summary else "/status"
     try:
-        status = fetch(given or DEFAULT_URL, "/status", timeout_s=TIMEOUT_S, is_patient=True)
+        status = fetch(given or DEFAULT_URL, path, timeout_s=TIMEOUT_S, is_patient=True)
     except Unavailable as error:
         if given:
             raise
         raise Unavailable(f"{error}; to ask another node, give --url or set {URL_VARIABLE}") from error
-    print(json.dumps(status, indent=2) if as_json else _format(status, has_all=has_all), flush=True)
+    print(json.dumps(status, indent=2) if as_json else _format(status, is_summary=is_summary), flush=True)
     return 0
 
 
-def _format(status: Json, *, has_all: bool) -> str:
+def _format(status: Json, *, is_summary: bool) -> str:
     # Imported here: --json needs neither, and a script no summary.
-    if sys.stdout.isatty() and not has_all:
+    if is_summary:
         from node.cli.status_summary import summarize_status  # noqa: PLC0415
 
         return summarize_status(status)

@@ -3,6 +3,7 @@
 import time
 from typing import Final
 
+from cluster.roster import node_name_of
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.moves import describe_move
 from node.cli.output import Item, format_count, shorten, table, terminal_columns, wrap
@@ -35,15 +36,17 @@ def summarize_status(status: Item) -> str:
 
 
 def _all_is_well(status: Item, *, is_standby: bool) -> str:
-    """Some alarms, such as that of a certificate, are known only to their own node."""
+    """A node of release 1.1 does not ask the others for their alarms."""
     count = len(status["members"])
+    if count > 1 and "peer_alarms" in status:
+        return f"All is well: all {count} nodes are up, and none reports an alarm."
     nodes = "" if is_standby or count == 1 else f"all {count} nodes are up, and "
     return f"All is well: {nodes}{status['node']} reports no alarm."
 
 
 def _problems(status: Item, *, is_standby: bool) -> list[str]:
     """The gravest first. What becomes an alarm only after a while is named at once."""
-    alarms = sorted(status["alarms"], key=lambda alarm: alarm["name"] in MILD_ALARMS)
+    alarms = sorted(_merge_alarms(status), key=lambda alarm: alarm["name"] in MILD_ALARMS)
     # The alarms that dead nodes cause are one incident, and the first of them tells it.
     outage = [alarm for alarm in alarms if alarm.get("down")]
     lines = [_describe_alarm(alarm) for alarm in alarms if alarm not in outage[1:]]
@@ -61,14 +64,42 @@ def _problems(status: Item, *, is_standby: bool) -> list[str]:
     shards, leaderless = status["shards"], []
     if not outage and (count := sum(shard["leader"] is None for shard in shards)):
         leaderless = [f"{count} of {len(shards)} shards have no leader, so their clients wait."]
-    return [*down, *unready, *leaderless, *lines]
+    return [*down, *unready, *leaderless, *lines, *_silent_nodes(status)]
+
+
+def _merge_alarms(status: Item) -> list[Item]:
+    """Each alarm in the words of the first node that has it. `nodes` names all that do, if the others were asked."""
+    if "peer_alarms" not in status:
+        return list(status["alarms"])
+    merged: list[Item] = []
+    nodes_by_alarm: dict[str, dict[str, None]] = {}
+    for process, alarms in [(status["node"], status["alarms"]), *sorted(status["peer_alarms"].items())]:
+        known = set(nodes_by_alarm)
+        for alarm in alarms:
+            nodes = nodes_by_alarm.setdefault(alarm["name"], {})
+            nodes[node_name_of(process)] = None
+            if alarm["name"] not in known:
+                merged.append({**alarm, "nodes": nodes})
+    return merged
+
+
+def _silent_nodes(status: Item) -> list[str]:
+    if "peer_alarms" not in status:
+        return []
+    answered = {status["node"], *map(node_name_of, status["peer_alarms"])}
+    return [
+        f"{member['name']} has not answered, so its alarms are unknown."
+        for member in status["members"]
+        if member["is_up"] and member["name"] not in answered
+    ]
 
 
 def _describe_alarm(alarm: Item) -> str:
+    """An outage concerns the nodes that are down, and not those that report it."""
     age = format_span(max(0, int(time.time() - alarm["since_ms"] / 1000)))
-    return (
-        f"{'Alarm' if alarm['name'] in MILD_ALARMS else 'ALARM'} {alarm['name']}, for {age}: {alarm['text']}"
-    )
+    title = f"{'Alarm' if alarm['name'] in MILD_ALARMS else 'ALARM'} {alarm['name']}"
+    where = f" on {', '.join(alarm['nodes'])}" if "nodes" in alarm and not alarm.get("down") else ""
+    return f"{title}{where}, for {age}: {alarm['text']}"
 
 
 def _facts(status: Item, site: Item) -> list[str]:

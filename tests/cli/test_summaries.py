@@ -58,6 +58,27 @@ def test_all_is_not_well_before_an_alarm_is_raised(fields: dict[str, Any], first
     assert summarize_status(STATUS | fields).splitlines()[0] == first_line
 
 
+def three_nodes(**peer_alarms: list[dict[str, Any]]) -> dict[str, Any]:
+    members = [{"name": name, "is_up": True, "address": "a:1"} for name in ("n1", "n2", "n3")]
+    return STATUS | {"members": members, "peer_alarms": peer_alarms}
+
+
+def test_alarm_of_any_node_is_shown_once_with_its_nodes() -> None:
+    shared = [alarm("nodes_down", "n4"), alarm("few_replicas")]
+    peers = {"n2": shared, "n2+2": [alarm("certificate")], "n3": [*shared, alarm("certificate")]}
+    lines = summarize_status(three_nodes(**peers) | {"alarms": shared}).partition("\n\n")[0].splitlines()
+    assert [line.partition(", for ")[0] for line in lines] == [
+        "ALARM nodes_down",
+        "ALARM certificate on n2, n3",
+        "Alarm few_replicas on n1, n2, n3",
+    ]
+
+
+def test_all_is_well_only_if_all_nodes_have_answered() -> None:
+    assert summarize_status(three_nodes(n2=[], n3=[])).startswith("All is well: all 3 nodes are up, and none")
+    assert summarize_status(three_nodes(n2=[])).startswith("n3 has not answered")
+
+
 def test_status_lists_the_queues_out_of_reach_and_then_the_longest() -> None:
     queues = [
         {"name": f"q{n}", "vhost": "/", "ready": n or None, "unacked": 0, "consumers": 0} for n in range(30)

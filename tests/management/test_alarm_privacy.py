@@ -110,6 +110,24 @@ def test_each_route_filters(api: ApiDriver, path: str) -> None:
         assert "subjects" not in answer
 
 
+def test_status_has_the_alarms_of_peers_filtered(api: ApiDriver) -> None:
+    async def send(_node: int, query: bytes) -> list[bytes]:
+        parts = [part async for part in api.node.queries.answer_peer(query)]
+        return [part.replace(b'"name": "n1"', b'"name": "n2"') for part in parts]
+
+    asked = ApiDriver("n2", send=send)
+    asked.add_user("admin", "administrator")
+    asked.add_user("outside", "monitoring", vhost="/")
+    for user in ("admin", "outside"):
+        login = f"Basic {b64encode(f'{user}:right'.encode()).decode()}"
+        answer = asyncio.run(
+            asked.read("/status?peer_alarms=true", Authorization=login, Forwarded="for=192.0.2.1")
+        )
+        assert list(json.loads(answer)["peer_alarms"]) == ["n2"]
+        assert "has carried nothing" in answer and ("secret" in answer) == (user != "outside")
+        assert "subjects" not in answer
+
+
 def test_older_release_gets_whole_texts_without_subjects(api: ApiDriver) -> None:
     """It filters the text, and would pass on any other field."""
     (row,) = asyncio.run(api.node.queries.ask_all(NodeInfo())).rows

@@ -15,6 +15,7 @@ from aiohttp import web
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Address
 from node.errors import drop_traceback
+from node.management.alarms.peers import collect_peer_alarms
 from node.management.alarms.privacy import with_visible_alarms
 from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
@@ -298,7 +299,7 @@ def build(
         page = Page(logins="sso password" if sign_on.has_password_form else "sso")
         sign_on_handlers = SignOnHandlers(sign_on, source, failed_logins)
     public_paths = PROBE_PATHS | page.paths | (sign_on_handlers.paths if sign_on_handlers else set())
-    resources = _StatusHandlers(source)
+    resources = _StatusHandlers(source, managed)
     api = standby_api if managed is None else Api(managed, failed_logins).answer
     guard = AccessGuard(source, failed_logins, public_paths, managed, trusts_loopback, api is not None)
     app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
@@ -334,8 +335,9 @@ async def _close_after_response(request: web.Request, handler: Handler) -> web.S
 
 
 class _StatusHandlers:
-    def __init__(self, source: StatusSource) -> None:
+    def __init__(self, source: StatusSource, managed: ManagedNode | None) -> None:
         self._source = source
+        self._managed = managed
 
     async def status(self, request: web.Request) -> web.Response:
         try:
@@ -360,6 +362,8 @@ class _StatusHandlers:
         rows = await map_cooperatively(asdict, queues)
         await yield_to_loop()  # the status of all shards is a piece of work by itself
         body = {**with_visible_alarms(status.row(), vhosts), "queues": rows}
+        if (managed := self._managed) is not None and request.query.get("peer_alarms") == "true":
+            body["peer_alarms"] = await collect_peer_alarms(managed.queries, managed.view.node_name, vhosts)
         return web.Response(body=await encode_json(body), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:
