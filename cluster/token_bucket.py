@@ -1,5 +1,6 @@
 """The token bucket behind every rate limit: of publishes, of deliveries, of logins, and of the bytes of snapshots."""
 
+from fractions import Fraction
 from typing import NamedTuple
 
 UNLIMITED = 1 << 62
@@ -15,7 +16,7 @@ class TokenBucket:
 
     __slots__ = ("_burst_ms", "_empty_at_us", "per_s")
 
-    def __init__(self, per_s: int, burst_ms: int) -> None:
+    def __init__(self, per_s: int | Fraction, burst_ms: int) -> None:
         self.per_s = per_s
         self._burst_ms = burst_ms
         self._empty_at_us = -UNLIMITED

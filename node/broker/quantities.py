@@ -102,7 +102,7 @@ def _format_age(ms: int) -> str:
     raise ValueError(ms)
 
 
-def _write_rate(text: str) -> str:
+def write_rate(text: str) -> str:
     """The stored form has a whole number in whole seconds: 0.5/s is 1/2s, and 5/100ms is 50/s."""
     count, period_ms = parse_rate(text)
     if count.denominator != 1 or period_ms % 1000 or count > RATE_COUNT_MAX:
@@ -116,7 +116,7 @@ _WRITERS: Final[dict[str, Callable[[str], int | str]]] = {
     "ms": _write_ms,
     "bytes": _write_bytes,
     "age": _write_age,
-    "rate": _write_rate,
+    "rate": write_rate,
 }
 """By `Values.kind`. Each raises ValueError."""
 

@@ -111,6 +111,7 @@ class Capability:
     SETTLE_ON_SEND = Behaviour.RELEASE_1_2  # such a delivery frees its unique id when it is assigned
     LOCAL_READERS = Behaviour.RELEASE_1_2  # acks move the cursor of a stream's reader that has no window
     EXPIRY_EXTENSIONS = Behaviour.RELEASE_1_2  # a longer time to live goes ahead of a paused backfill
+    RATE_PERIODS = Behaviour.RELEASE_1_2  # a publish rate limit can have another period than a second
     PAUSED_WILLS = Behaviour.RELEASE_1_2  # later wills leave the outbox before one that waits for memory
 
     # `cluster` lies below this module, so it dates and describes its own capabilities.

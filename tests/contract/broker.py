@@ -132,7 +132,7 @@ class Broker(SimCluster):
     def permit(self, *, configure: str = ALL, write: str = ALL, read: str = ALL) -> None:
         self.change(changes.set_permissions(0, USER, VHOST, configure, write, read))
 
-    def limit(self, scope: Scope, name: str, value: int | None) -> None:
+    def limit(self, scope: Scope, name: str, value: int | str | None) -> None:
         self.change(changes.set_limits(0, scope, USER if scope is Scope.USER else VHOST, {name: value}))
 
     def add_store(self) -> QueueRecord:

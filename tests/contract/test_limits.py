@@ -102,6 +102,18 @@ def test_publish_rate_slows_a_publisher_and_loses_nothing(
     assert (len(subscriber.messages), publisher.outcome) == (60, DONE)
 
 
+def test_rate_below_one_message_a_second_slows_only_who_exceeds_it(broker: Broker) -> None:
+    subscriber, publisher = broker.subscriber(), broker.client()
+    broker.limit(Scope.USER, "max-publish-rate", "20/m")
+    for _ in range(3):
+        publisher.publish(body=b"x")
+    assert len(subscriber.messages) == 2  # the second has overdrawn the bucket
+    broker.wait(2_500)
+    assert len(subscriber.messages) == 2
+    broker.wait(1_000)
+    assert (len(subscriber.messages), publisher.outcome) == (3, DONE)
+
+
 @pytest.mark.parametrize("is_confirmed", [True, False], ids=["confirmed", "unconfirmed"])
 def test_limit_of_a_copy_slows_a_publisher_until_it_lapses(broker: Broker, is_confirmed: bool) -> None:
     store, publisher, core = broker.add_store(), broker.client(), broker.cores[1]

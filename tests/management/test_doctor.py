@@ -161,7 +161,7 @@ def test_permissions_and_limits_of_applications(api: Patient) -> None:
         api("PUT", f"permissions/{name}/{name}", {"configure": "", "write": "^orders", "read": ".*"})
     api("PUT", "vhost-limits/shop/max-queues", {"value": 9})
     assert "have no limits: 'mail'." in api.problems("users")
-    api("PUT", "user-limits/mail/max-connections", {"value": 9})
+    api("PUT", "user-limits/mail/max-publish-rate", {"value": "100/min"})
     assert not api.problems("users")
 
 

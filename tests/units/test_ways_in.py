@@ -108,8 +108,8 @@ def test_limits(api: ApiDriver) -> None:
     api("PUT", "vhost-limits/%2F/max-stored-bytes", {"value": "10GiB"})
     api("PUT", "vhost-limits/%2F/max-publish-rate", {"value": "600/min"})
     for name, value, advice in (
-        ("max-publish-rate", "100/min", "write 1/s or 2/s"),
-        ("max-publish-rate", "1/h", "write 1/s"),
+        ("max-publish-rate", "1/y", "a period of up to 31d"),
+        ("max-publish-rate", "0/min", "must not be 0"),
         ("max-stored-bytes", "1,5GB", "such as 1073741824 or 64MiB"),
         ("max-stored-bytes", "99999PB", "whole number"),
         ("max-queues", "1k", "whole number"),
@@ -119,6 +119,20 @@ def test_limits(api: ApiDriver) -> None:
         "max-stored-bytes": 10 << 30,
         "max-publish-rate": 10,
     }
+
+
+@pytest.mark.parametrize(
+    ("given", "stored"), [("100/min", "100/m"), ("0.5/s", "1/2s"), ("10 per day", "10/D")]
+)
+def test_publish_rate_keeps_its_period(api: ApiDriver, given: str, stored: str) -> None:
+    for path in ("vhost-limits/%2F", "user-limits/guest"):
+        api("PUT", f"{path}/max-publish-rate", {"value": given})
+        assert api("GET", path).json[0]["value"] == {"max-publish-rate": stored}
+    other = ApiDriver()
+    other("POST", "definitions", api("GET", "definitions").json)
+    for path in ("vhost-limits", "user-limits"):
+        assert other("GET", path).json == api("GET", path).json
+    assert " per " in api("GET", f"meanings/max-publish-rate?value={stored}").json["meaning"]
 
 
 def test_parameter_of_a_link_is_rewritten_and_no_other(api: ApiDriver) -> None:

@@ -352,10 +352,10 @@ def clear_topic_permissions(request_id: int, user: str, vhost: str, exchange: st
     return command(ChangeKind.CLEAR_TOPIC_PERMISSIONS, request_id, user, vhost, exchange)
 
 
-def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | None]) -> Parts:
+def set_limits(request_id: int, scope: Scope, name: str, limits: Mapping[str, int | str | None]) -> Parts:
     """Set limits of a user or a vhost; None clears one, and the others stay. Reply: None, or 404.
 
-    Raises 406 here for a limit that does not exist, or whose value is not an integer.
+    Raises 406 here for a limit that does not exist, or whose value is not normalized.
     """
     check_limits(scope, limits)
     return command(ChangeKind.SET_LIMITS, request_id, scope is Scope.USER, name, encode_table(limits))

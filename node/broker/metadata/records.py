@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table
 from node.broker.metadata.policies.definition import ALTERNATE, effective_table
@@ -304,8 +304,8 @@ class Scope(StrEnum):
     VHOST = "vhost"
 
 
-Limits = Mapping[str, int]
-"""Names of limits and their values; a negative value is no limit."""
+Limits = Mapping[str, Any]
+"""Names of limits and their integers; a negative one is no limit. A publish rate may be a text such as `100/m`."""
 
 
 class LinkProgress(NamedTuple):

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
+from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits, version_of_limits
 from node.broker.metadata.accounts.passwords import import_hash, required_version
 from node.broker.metadata.accounts.permissions import needs_new_syntax
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
@@ -134,7 +134,8 @@ class UserSection(Section):
         return commands
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return required_version(entity.get("hashing_algorithm", ""))
+        of_hash = required_version(entity.get("hashing_algorithm", ""))
+        return max(of_hash, version_of_limits(entity.get("limits", {})))
 
 
 class PermissionSection(Section):

@@ -4,6 +4,7 @@ import asyncio
 from dataclasses import dataclass, field
 from typing import Final
 
+from node.broker.metadata.accounts.limits import has_any_limit
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
@@ -40,11 +41,8 @@ async def survey_accounts(metadata: MetadataMachine) -> AccountSurvey:
             continue
         if _MATCHING_ALL.issuperset(permission):
             survey.unrestricted.append((name, vhost))
-        limits = [
-            *metadata.limits.of(Scope.VHOST, vhost).values(),
-            *metadata.limits.of(Scope.USER, name).values(),
-        ]
-        is_unlimited[vhost] = is_unlimited.get(vhost, False) or all(each < 0 for each in limits)
+        limits = metadata.limits.of(Scope.VHOST, vhost), metadata.limits.of(Scope.USER, name)
+        is_unlimited[vhost] = is_unlimited.get(vhost, False) or not any(map(has_any_limit, limits))
     if len(is_unlimited) > 1:
         survey.unlimited_tenants = [vhost for vhost, is_so in is_unlimited.items() if is_so]
     return survey

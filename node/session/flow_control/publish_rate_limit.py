@@ -13,7 +13,7 @@ from typing import Final
 
 from cluster.cluster_time import TICK_MS
 from cluster.token_bucket import TokenBucket
-from node.broker.metadata.accounts.limits import PUBLISH_RATE
+from node.broker.metadata.accounts.limits import publish_rate_per_s
 from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection, Throttle
@@ -26,7 +26,7 @@ from node.session.interfaces import HTTP_API, NodeInterface
 from node.session.publishing.bundle import Bundle
 
 BURST_MS: Final = 1_000
-"""A bucket holds the tokens of this time."""
+"""A bucket holds the tokens of this time, and at least one, so that a client which keeps a slow rate never waits."""
 CHUNK_BYTES: Final = 8 << 10
 """So much is handled at a time: some 200 of the smallest messages."""
 POLL_MS: Final = TICK_MS
@@ -127,9 +127,9 @@ class Throttles:
             session.throttle.buckets = ()
 
     def _bucket(self, scope: Scope, name: str) -> TokenBucket | None:
-        per_s = self._node.metadata.limits.of(scope, name).get(PUBLISH_RATE, -1)
+        per_s = publish_rate_per_s(self._node.metadata.limits.of(scope, name))
         if per_s <= 0:
             return None
         if (scope, name) not in self._buckets:
-            self._buckets[scope, name] = TokenBucket(per_s, BURST_MS)
+            self._buckets[scope, name] = TokenBucket(per_s, max(BURST_MS, -(-1000 // per_s)))
         return self._buckets[scope, name]

@@ -10,8 +10,9 @@ export const LIMITS = {
 
 export type LimitName = (typeof LIMITS)[Scope][number];
 
-export async function loadLimits(of: Scope, name: string, signal: AbortSignal): Promise<Record<string, number>> {
-  const [row] = await request<{ value: Record<string, number> }[]>([`${of}-limits`, name], { signal });
+/** A publish rate that is no whole number in a second is a text, such as `100/m`. */
+export async function loadLimits(of: Scope, name: string, signal: AbortSignal): Promise<Record<string, number | string>> {
+  const [row] = await request<{ value: Record<string, number | string> }[]>([`${of}-limits`, name], { signal });
   return row?.value ?? {};
 }
 

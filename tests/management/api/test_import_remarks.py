@@ -198,6 +198,21 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
         (queue(x_queue_type="classic"), Behaviour.RELEASE_0_3),
         (queue(x_queue_type="undefined"), Behaviour.RELEASE_0_4),
         ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RELEASE_0_4),
+        ({"users": [{"name": "u", "limits": {"max-publish-rate": "600/min"}}]}, Behaviour.RELEASE_0_3),
+        ({"users": [{"name": "u", "limits": {"max-publish-rate": "100/min"}}]}, Behaviour.RELEASE_1_2),
+        (
+            {
+                "parameters": [
+                    {
+                        "vhost": "/",
+                        "component": "vhost-limits",
+                        "name": "limits",
+                        "value": {"max-publish-rate": "1/h"},
+                    }
+                ]
+            },
+            Behaviour.RELEASE_1_2,
+        ),
         ({"vhosts": [{"name": "v", "tracing": False}]}, Behaviour.RELEASE_0_3),
         ({"vhosts": [{"name": "v", "tracing": True}]}, Behaviour.RELEASE_1_0),
         (

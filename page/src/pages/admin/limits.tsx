@@ -55,6 +55,6 @@ function LimitField({ limit, first, error }: { limit: LimitName; first: string; 
 }
 
 /** A negative value means no limit. */
-function textOf(limit: number | undefined): string {
-  return limit === undefined || limit < 0 ? "" : String(limit);
+function textOf(limit: number | string | undefined): string {
+  return limit === undefined || Number(limit) < 0 ? "" : String(limit);
 }

@@ -6,9 +6,8 @@ from typing import Annotated, Any
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import normalize_limits
+from node.broker.metadata.accounts.limits import normalize_limits, version_of_limits
 from node.broker.metadata.records import Limits, Scope
-from node.broker.version import Capability
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
@@ -92,8 +91,8 @@ class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", write_tag=ADM
 
 
 async def _set(request: ApiRequest, scope: Scope, name: str, value: int | str | None) -> None:
-    await request.require(Capability.PARAMETERS)
     limits = normalize_limits({request["limit"]: value})
+    await request.require(version_of_limits(limits))
     await request.change(
         f"{scope.value} {name!r}: limits {limits}",
         lambda request_id: changes.set_limits(request_id, scope, name, limits),
