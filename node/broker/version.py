@@ -106,6 +106,7 @@ class Capability:
 
     AUDIT_INTENTS = Behaviour.RELEASE_1_2  # a change of a shard is recorded even if its node ends first
     DUPLICATE_COUNTS = Behaviour.RELEASE_1_2  # a unique queue counts the duplicates of each source
+    KEY_SAMPLES = Behaviour.RELEASE_1_2  # a replica answers the query for a sample of a backlog
     LAST_ATTEMPTS = Behaviour.RELEASE_1_2  # deliveries that become dead letters unless they are settled
     ROOM_FOR_COMMITS = Behaviour.RELEASE_1_2  # the messages of a commit depend on room for all of them
     SETTLE_ON_SEND = Behaviour.RELEASE_1_2  # such a delivery frees its unique id when it is assigned
