@@ -71,7 +71,9 @@ class Authenticator:
         if self._token_verifier is not None:
             self._token_verifier.close()
 
-    async def identify(self, user: str, password: str, address: str) -> Answer:
+    async def identify(
+        self, user: str, password: str, address: str, *, must_be_token: bool = False
+    ) -> Answer:
         """The user's identity, or the reason for the rejection, for the log."""
         result: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
@@ -79,7 +81,8 @@ class Authenticator:
             if not result.cancelled():
                 result.set_result(answer)
 
-        self._check(Login(user, password, address), lambda: not result.cancelled(), reply)
+        login = Login(user, password, address, must_be_token=must_be_token)
+        self._check(login, lambda: not result.cancelled(), reply)
         return await result
 
     def answer(

@@ -43,6 +43,8 @@ class BackendChain:
         """If one backend could not decide, the client is told to try later: its password may be right."""
         refusal = BAD_CREDENTIALS
         for step in self._backend_pairs:
+            if login.must_be_token and step.authn != "oauth2":
+                continue
             answer = await self._try_backend(step, login, local)
             if isinstance(answer, Identity):
                 return answer

@@ -10,6 +10,7 @@ from node.auth.authenticator import Authenticator
 from node.auth.client_address import is_loopback
 from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.local_login import LocalLogin
+from node.auth.remote.backend import Login
 from node.config.settings import Config
 from node.runtime.discovery import pause
 from node.session.access.token_scopes import Identity, TryLater, is_token
@@ -50,9 +51,8 @@ class LoginGate:
             return CATCHING_UP
         if self._local and (identity := self._local.identify(user, password, address)):
             return identity
-        if is_password_refused(self._config, user, password):
-            return PASSWORDS_OFF_TEXT
-        return self._admit(await self._authenticator.identify(user, password, address), address)
+        answer = await identify_for_http(self._config, self._authenticator, Login(user, password, address))
+        return self._admit(answer, address)
 
     def answer(
         self,
@@ -78,9 +78,13 @@ class LoginGate:
         return admit(self._config, answer, address, is_alone=self._host.roster.is_one_node)
 
 
-def is_password_refused(config: Config, user: str, password: str) -> bool:
-    """For HTTP. The password is not checked, so the answer never shows whether it was right."""
-    return not (config.http_password_login or user in config.http_password_users or is_token(password))
+async def identify_for_http(config: Config, authenticator: Authenticator, login: Login) -> Identity | str:
+    """A password that is switched off is not checked, so the answer never shows whether it was right."""
+    password = login.password or ""
+    must_be_token = not (config.http_password_login or login.user in config.http_password_users)
+    if must_be_token and not is_token(password):
+        return PASSWORDS_OFF_TEXT
+    return await authenticator.identify(login.user, password, login.address, must_be_token=must_be_token)
 
 
 def admit(config: Config, answer: Identity | str, address: str, *, is_alone: bool) -> Identity | str:

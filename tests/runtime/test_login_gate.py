@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.auth.authenticator import Authenticator
+from node.auth.backend_chain import make_chain
 from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.oauth.setup import make_token_verifier
 from node.config.settings import load
@@ -15,6 +16,7 @@ from node.runtime.standby.holder import StandbyLogins
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from tests.auth.oauth.signer import AUDIENCE, Signer
+from tests.auth.remote.service import Service
 from tests.node.parts import host_of
 from tests.node.single_node import SingleNode
 
@@ -64,9 +66,39 @@ def test_passwords_can_be_switched_off_for_http_alone(tmp_path: Path) -> None:
     assert asyncio.run(run(http_password_users="guest")) == [Identity("guest")] * 2
 
 
+@pytest.mark.parametrize("backends", ["http,oauth2", "oauth2,http"])
+def test_password_in_the_form_of_a_token_is_switched_off_too(tmp_path: Path, backends: str) -> None:
+    signer = Signer()
+    settings = {
+        "oauth_resource_server_id": AUDIENCE,
+        "oauth_keys_file": str(signer.write(tmp_path / "keys")),
+        "auth_backends": backends,
+        "http_password_login": "false",
+        "http_password_users": "robot",
+    }
+
+    async def run(service: Service) -> list[Identity | str]:
+        core, config = SingleNode().core, load(None, settings | service.settings)
+        chain = make_chain(config)
+        assert chain is not None
+        with closing(Authenticator(lambda: core.metadata, make_token_verifier(config), chain)) as checks:
+            gate = LoginGate(config, host_of(core), checks)
+            logins = [("ezra", "ezra.jones.77"), ("robot", "ezra.jones.77"), ("", signer.token())]
+            answers = [await gate.identify(*login, "127.0.0.1") for login in logins]
+        await chain.close()
+        return answers
+
+    with Service() as service:
+        service.rule = lambda *_: "allow administrator"
+        answers = asyncio.run(run(service))
+    assert [isinstance(answer, Identity) for answer in answers] == [False, True, True]
+    assert [fields["username"] for *_, fields in service.requests] == ["robot"]
+
+
 def test_standby_refuses_passwords_too(tmp_path: Path) -> None:
     keys = str(Signer().write(tmp_path / "keys"))
     settings = {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys, "http_password_login": "false"}
+    settings |= {"standby_of": "https://anna:cups@127.0.0.1:1"}
 
     async def no_copy() -> None:
         return None

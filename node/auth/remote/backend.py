@@ -12,13 +12,17 @@ from node.session.access.remote_grant import AccessQuestion
 
 @dataclass(slots=True, frozen=True)
 class Login:
-    """Without a `password`, something else has verified the user: a certificate, or the node's settings."""
+    """Without a `password`, something else has verified the user: a certificate, or the node's settings.
+
+    With `must_be_token`, only OAuth 2 may accept it: a real password can have the form of a token too.
+    """
 
     user: str
     password: str | None = field(repr=False)
     address: str = ""
     vhost: str = ""
     client_id: str = ""
+    must_be_token: bool = False
 
 
 @dataclass(slots=True, frozen=True)

@@ -15,13 +15,13 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import BackendChain
-from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.auth.oauth.setup import make_token_verifier
+from node.auth.remote.backend import Login
 from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import Config
 from node.management.interfaces import Caller
-from node.runtime.login_gate import admit, is_password_refused
+from node.runtime.login_gate import admit, identify_for_http
 from node.runtime.standby.following import CopyState, Following
 from node.runtime.standby.primary_client import Json, PrimaryClient
 from node.runtime.standby.promotion import Promotion, PromotionRefused
@@ -55,13 +55,12 @@ class StandbyLogins:
 
     async def log_in(self, user: str, password: str, address: str) -> Caller | str:
         """The user with its tags, or the reason for the refusal."""
-        if is_password_refused(self._config, user, password):
-            return PASSWORDS_OFF_TEXT
         try:
             self._metadata = await self._metadata_of_copy() or await self._metadata_of_settings()
         except StoreError as error:
             return TryLater(f"the accounts of the copy cannot be read: {error}")
-        config, answer = self._config, await self._authenticator.identify(user, password, address)
+        config = self._config
+        answer = await identify_for_http(config, self._authenticator, Login(user, password, address))
         identity = admit(config, answer, address, is_alone=len(config.members) == 1 and not config.seeds)
         if isinstance(identity, str):
             return identity
