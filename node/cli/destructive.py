@@ -16,13 +16,13 @@ DESTRUCTIVE_COMMANDS: Final = {
     **dict.fromkeys(
         (
             "drain", "purge", "consume", "remove", "move", "redrive", "reschedule", "migrate", "recover",
-            "queues delete", "queues purge", "queues change", "queues pause", "queues forget-ids",
+            "queues delete", "queues purge", "queues change", "queues pause", "queues move", "queues forget-ids",
             "streams truncate", "streams set-offset", "streams delete-offset", "streams forget-offsets",
             "streams forget-publishers", "exchanges delete", "bindings delete", "connections close",
             "mqtt delete", "mqtt import", "users change", "users delete", "permissions set", "permissions clear",
             "topic-permissions set", "topic-permissions clear", "vhosts delete", "limits set", "limits clear",
-            "policies set", "policies delete", "links delete", "links pause", "definitions import",
-            "standby promote", "standby unretire", "standby forget",
+            "policies set", "policies delete", "links add-shovel", "links delete", "links pause", "links restart",
+            "vhosts unprotect", "definitions import", "standby promote", "standby unretire", "standby forget",
         )
     ),
     "get": "ack",

@@ -114,7 +114,7 @@ def open_request(target: Target, request: Request, *, timeout_s: float) -> Itera
         prepared.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
     opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), _SafeRedirectHandler, _VerifyingHttpsHandler(target.tls)
+        urllib.request.ProxyHandler({}), _SafeRedirectHandler(target), _VerifyingHttpsHandler(target.tls)
     )
     try:
         try:
@@ -143,8 +143,12 @@ class _VerifyingHttpsHandler(urllib.request.HTTPSHandler):
 class _SafeRedirectHandler(urllib.request.HTTPRedirectHandler):
     """Follows a redirect only for reading, and keeps the password from every other scheme, host and port.
 
-    urllib would repeat a POST as a GET, whose success would pass for that of the change.
+    urllib would repeat a POST as a GET, whose success would pass for that of the change. A target with TLS files of its
+    own is never left, because a client certificate is a login too.
     """
+
+    def __init__(self, target: Target) -> None:
+        self._only_origin = None if target.tls is None else _origin(target.where)
 
     def redirect_request(  # noqa: PLR0917 - urllib's signature
         self,
@@ -155,7 +159,8 @@ class _SafeRedirectHandler(urllib.request.HTTPRedirectHandler):
         headers: http.client.HTTPMessage,
         newurl: str,
     ) -> urllib.request.Request | None:
-        if req.get_method() != "GET" or _origin(newurl)[0] not in ("http", "https"):
+        is_allowed = _origin(newurl)[0] in ("http", "https") and self._only_origin in (None, _origin(newurl))
+        if req.get_method() != "GET" or not is_allowed:
             fp.close()
             raise _redirect_error(req.full_url, newurl)
         request = super().redirect_request(req, fp, code, msg, headers, newurl)

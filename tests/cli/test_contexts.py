@@ -32,6 +32,7 @@ class Site(HTTPServer):
         self.name = name
         self.requests: list[str] = []
         self.logins: set[str] = set()
+        self.redirects_to = ""
         self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.server_port}"
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
@@ -47,7 +48,8 @@ class Handler(BaseHTTPRequestHandler):
         retired = {"role": "retired", "retirement": {"successor": "west", "is_forced": False}}
         answers = {"/api/cluster-name": {"name": self.server.name}, "/api/standby": retired}
         body = json.dumps(answers.get(self.path, [])).encode()
-        self.send_response(200)
+        self.send_response(302 if self.server.redirects_to else 200)
+        self.send_header("Location", self.server.redirects_to + self.path)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -256,6 +258,11 @@ def test_tls_files_serve_their_context_only(run: Run, tmp_path: Path) -> None:
         run("context", "use", "prod")
         assert (run("users")[0], run("status", "--json")[0]) == (0, 0)
         assert "CERTIFICATE_VERIFY_FAILED" in run("users", "--url", site.url)[2]
+        with serving(Site("other", tls)) as other:
+            site.redirects_to = other.url
+            code, _, said = run("users")
+        assert (code, other.requests) == (1, [])
+        assert f"redirects to {other.url}" in said
 
 
 @pytest.mark.parametrize(
@@ -331,7 +338,18 @@ def test_every_command_that_takes_a_url_takes_a_context() -> None:
 
 
 def test_table_of_destructive_commands_is_whole() -> None:
-    verbs = ("delete", "purge", "forget", "truncate", "close", "remove", "drop")
+    verbs = (
+        "delete",
+        "purge",
+        "forget",
+        "truncate",
+        "close",
+        "remove",
+        "drop",
+        "move",
+        "restart",
+        "unprotect",
+    )
     suspects = {words for words in COMMANDS if words.split()[-1].startswith(verbs)}
     assert suspects - DESTRUCTIVE_COMMANDS.keys() == {"backup delete", "context delete"}
     for words, argument in DESTRUCTIVE_COMMANDS.items():
