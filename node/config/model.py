@@ -37,7 +37,7 @@ from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.primary_urls import PrimaryAccount, credentials_in, parse_primary_urls
 from node.config.quantities import BytesPerSecondField, MillisecondsField, SecondsField, SizeField
-from node.config.sign_on import check_provider_url, check_redirect_path
+from node.config.sign_on import ANY_ISSUER, check_provider_url, check_redirect_path, issuer_id
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
 ENV_PREFIX = "WARREN_"
@@ -400,8 +400,8 @@ class Config(BaseModel):
     )
     oauth_token_issuers: NamesField = Field(
         (),
-        description="values that the claim iss may have, or * for any; empty: any, but with sso_client_id only "
-        "oauth_issuer and sso_issuer",
+        description="values that the claim iss may have, or * for any except at single sign-on; empty: any, but "
+        "with sso_client_id only oauth_issuer and sso_issuer",
     )
     oauth_leeway_s: SecondsField = Field(
         60,
@@ -870,6 +870,10 @@ class Config(BaseModel):
             raise ValueError("sso_client_id: needs oauth_resource_server_id and oauth_issuer")
         if self.sso_client_id and not self.sign_on_issuer:
             raise ValueError("sso_client_id: needs the URL of the provider, in oauth_issuer or sso_issuer")
+        if self.sso_client_id and "@" in self.sign_on_issuer.partition("://")[2].partition("/")[0]:
+            raise ValueError(
+                "sso_client_id: anybody may learn the issuer, so take the login out of oauth_issuer"
+            )
         if not self.http_password_login and not self.oauth_resource_server_id:
             raise ValueError("http_password_login: false leaves only tokens, so set oauth_resource_server_id")
 
@@ -929,6 +933,14 @@ class Config(BaseModel):
     @property
     def sign_on_issuer(self) -> str:
         return self.sso_issuer or self.oauth_issuer
+
+    @property
+    def sign_on_token_issuers(self) -> frozenset[str]:
+        """The values of the claim `iss` with which a person may sign in."""
+        named = [each for each in self.oauth_token_issuers if each != ANY_ISSUER]
+        if not named or ANY_ISSUER in self.oauth_token_issuers:
+            named += filter(None, (self.oauth_issuer, self.sso_issuer))
+        return frozenset(map(issuer_id, named))
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -36,11 +36,6 @@ class ResourceServer:
         audience = claims.get("aud")
         return not self.verify_audience or audience == self.id or self.id in _strings(audience)
 
-    def is_issuer(self, claims: Mapping[str, Any]) -> bool:
-        """Whether the token comes from one of `issuers`, if there are any."""
-        issuer = claims.get("iss")
-        return not self.issuers or (isinstance(issuer, str) and issuer.rstrip("/") in self.issuers)
-
     def user(self, claims: Mapping[str, Any]) -> str:
         """The name of the user; "" if the token has none."""
         names = [claims.get(claim) for claim in (*self.user_claims, *USER_CLAIMS)]

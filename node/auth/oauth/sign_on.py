@@ -12,10 +12,14 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, Final, TypeVar
-from urllib.parse import quote
+from urllib.parse import quote, quote_plus
 
+import jwt
+
+from node.auth.client_address import network_of
 from node.auth.fair_queue import FairQueue, weight_of
 from node.auth.oauth.provider_client import ProviderError, converse, discovery_url, fetch, request
+from node.auth.oauth.tokens import check_issuer
 from node.config.settings import Config
 from node.config.sign_on import check_provider_url, issuer_id
 
@@ -25,6 +29,8 @@ Json = dict[str, Any]
 REQUESTS_MAX: Final = 4
 REQUESTS_PER_ADDRESS_MAX: Final = 3
 """Those to the provider at once. Behind a proxy, everybody has one address."""
+REQUESTS_PER_S_MAX: Final = 20
+"""Anybody can cause them, and the provider must not lock the client out for that."""
 WAIT_S_MAX: Final = 10.0
 METADATA_AGE_S_MAX: Final = 600.0
 QUOTED_CHARS_MAX: Final = 300
@@ -67,6 +73,7 @@ class SignOn:
         )
         self._metadata: Json | None = None
         self._metadata_expiry_s = 0.0
+        self._next_request_s = 0.0
         self._threads = ThreadPoolExecutor(REQUESTS_MAX, "sign-on")
         self._queue: FairQueue[Any] = FairQueue(
             running_max=REQUESTS_MAX, running_per_address_max=REQUESTS_PER_ADDRESS_MAX
@@ -111,6 +118,7 @@ class SignOn:
         answer = await self._post("token_endpoint", form, address=address, origin=origin)
         if not isinstance(answer.get("access_token"), str):
             raise ProviderError(f"the token_endpoint of {self._url} gives no access_token")
+        self._check_issuer(answer["access_token"])
         return {name: answer[name] for name in _TOKEN_FIELDS if answer.get(name) is not None}
 
     async def revoke(self, refresh_token: str, *, address: str, origin: str | None) -> None:
@@ -118,6 +126,15 @@ class SignOn:
         if (await self._discover(address)).get("revocation_endpoint"):
             form = {"token": refresh_token, "token_type_hint": "refresh_token"}
             await self._post("revocation_endpoint", form, address=address, origin=origin)
+
+    def _check_issuer(self, token: str) -> None:
+        """Other clients may have tokens of any issuer, but nobody signs in with one. The API checks all the rest."""
+        try:
+            claims = jwt.decode(token, options={"verify_signature": False})
+        except (jwt.PyJWTError, ValueError, RecursionError):
+            return  # no login takes it
+        if refusal := check_issuer(claims, self._config.sign_on_token_issuers):
+            raise GrantRefused(f"the node refuses the login: {refusal}")
 
     async def _post(self, endpoint: str, form: dict[str, str], *, address: str, origin: str | None) -> Json:
         """It is never repeated: a code, and often a refresh token, is valid once."""
@@ -147,8 +164,7 @@ class SignOn:
             return {"client_id": client}, headers | ({"Origin": origin} if origin else {})
         if "client_secret_post" in str(metadata.get("token_endpoint_auth_methods_supported")):
             return {"client_id": client, "client_secret": secret}, headers
-        login = f"{quote(client, safe='')}:{quote(secret, safe='')}"
-        return {}, headers | {"Authorization": f"Basic {b64encode(login.encode()).decode()}"}
+        return {}, headers | {"Authorization": f"Basic {_basic_login(client, secret)}"}
 
     async def _discover(self, address: str) -> Json:
         if self._metadata is None or time.monotonic() >= self._metadata_expiry_s:
@@ -176,22 +192,35 @@ class SignOn:
 
     async def _run(self, address: str, blocking: Callable[[], T], weight: int = 1) -> T:
         async def work() -> T:
+            await asyncio.sleep(self._take_turn(time.monotonic()))
             return await asyncio.get_running_loop().run_in_executor(self._threads, blocking)
 
         # Whoever has waited for long has given up, and must not lose a refresh token to an answer that nobody reads.
         deadline_s = time.monotonic() + WAIT_S_MAX
         result: T | None = await self._queue.submit(
-            address, work, lambda: time.monotonic() < deadline_s, weight
+            network_of(address), work, lambda: time.monotonic() < deadline_s, weight
         )
         if result is None:
             raise ProviderError("too many requests wait for the provider: try again")
         return result
 
+    def _take_turn(self, now_s: float) -> float:
+        """The seconds until a request may begin."""
+        start_s = max(now_s, self._next_request_s)
+        self._next_request_s = start_s + 1 / REQUESTS_PER_S_MAX
+        return start_s - now_s
+
     def _quote(self, value: object) -> str:
         """A text of the provider as one short line. It may repeat what it was sent."""
         text, secret = str(value), self._config.sso_client_secret
-        text = text.replace(secret, "...") if secret else text
+        login = _basic_login(self._config.sso_client_id, secret)
+        for spelling in (login, quote(secret, safe=""), quote_plus(secret), secret) if secret else ():
+            text = text.replace(spelling, "...")
         return "".join(each if each.isprintable() else " " for each in text[:QUOTED_CHARS_MAX])
+
+
+def _basic_login(client: str, secret: str) -> str:
+    return b64encode(f"{quote(client, safe='')}:{quote(secret, safe='')}".encode()).decode()
 
 
 def _read_object(body: bytes) -> Json:

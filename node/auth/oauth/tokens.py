@@ -3,7 +3,7 @@
 import asyncio
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence, Set
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final
 
@@ -60,9 +60,17 @@ def configured_verifier(config: Config) -> "TokenVerifier":
 def _accepted_issuers(config: Config) -> frozenset[str]:
     """Empty: any."""
     issuers = config.oauth_token_issuers
-    if not issuers and config.sso_client_id:
-        issuers = (config.oauth_issuer, config.sso_issuer)
-    return frozenset() if ANY_ISSUER in issuers else frozenset(map(issuer_id, filter(None, issuers)))
+    if ANY_ISSUER in issuers:
+        return frozenset()
+    return config.sign_on_token_issuers if config.sso_client_id else frozenset(map(issuer_id, issuers))
+
+
+def check_issuer(claims: Mapping[str, Any], issuers: Set[str]) -> str | None:
+    """The reason for a rejection, unless the token comes from one of `issuers`."""
+    issuer = claims.get("iss", "")
+    if isinstance(issuer, str) and issuer.rstrip("/") in issuers:
+        return None
+    return f"its token is of another issuer, {str(issuer)[:NAME_CHARS_MAX]!r}: see oauth_token_issuers"
 
 
 def _make_rings(config: Config) -> list[KeyRing]:
@@ -172,9 +180,8 @@ class TokenVerifier:
             return "its token has expired"
         if not server.is_audience(claims):
             return "its token is for another service: see oauth_resource_server_id"
-        if not server.is_issuer(claims):
-            issuer = str(claims.get("iss", ""))[:NAME_CHARS_MAX]
-            return f"its token is of another issuer, {issuer!r}: see oauth_token_issuers"
+        if server.issuers and (refusal := check_issuer(claims, server.issuers)):
+            return refusal
         name = server.user(claims) or user
         if not name:
             return "its token names no user"

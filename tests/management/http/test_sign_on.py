@@ -7,11 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+import jwt
 import pytest
 from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 
 from node.auth.oauth.setup import make_sign_on
+from node.auth.oauth.sign_on import REQUESTS_PER_S_MAX, SignOn
 from node.auth.oauth.tokens import MISSING_CLAIM_TEXT
 from node.config.settings import load
 from node.management.http import access
@@ -22,6 +24,8 @@ from tests.auth.oauth.signer import Signer
 from tests.management.status_source import FakeStatusSource
 
 SECRET = "top: secret"
+SIGNER = Signer()
+ISSUER = "https://id.test"
 REFRESH = {"grant_type": "refresh_token", "refresh_token": "r1"}
 CODE = {"grant_type": "authorization_code", "code": "c", "code_verifier": "v", "redirect_uri": "https://mq/"}
 TOKENS = {"access_token": "a2", "token_type": "Bearer", "refresh_token": "r2"}
@@ -157,9 +161,47 @@ def test_wrong_discovery_document_is_refused(metadata: dict[str, Any], text: str
 
 
 def test_token_that_the_node_refuses_is_explained_and_not_passed_on() -> None:
-    answer = Site(body=TOKENS | {"access_token": Signer().token(aud=None)}).ask("/sso/token", CODE)
+    body = TOKENS | {"access_token": SIGNER.token(aud=None, iss=ISSUER)}
+    answer = Site({"oauth_token_issuers": ISSUER}, body=body).ask("/sso/token", CODE)
     assert answer.status == 400
     assert json.loads(answer.text)["reason"].endswith("put oauth_resource_server_id into aud")
+
+
+@pytest.mark.parametrize("form", [CODE, REFRESH])
+@pytest.mark.parametrize("issuer", ["https://other.test", f"{ISSUER}/tenant", [ISSUER], None])
+def test_nobody_signs_in_with_another_issuer_where_clients_may_have_any(
+    form: dict[str, str], issuer: object
+) -> None:
+    token = jwt.api_jws.encode(json.dumps({"iss": issuer}).encode(), SIGNER.key, "RS256")
+    site = Site({"oauth_issuer": ISSUER, "oauth_token_issuers": "*"}, body=TOKENS | {"access_token": token})
+    answer = site.ask("/sso/token", form)
+    assert answer.status == 400
+    assert "its token is of another issuer" in answer.text
+
+
+@pytest.mark.parametrize("issuer", [ISSUER, "https://sts.test/"])
+def test_own_and_listed_issuers_sign_in(issuer: str) -> None:
+    settings = {"oauth_issuer": ISSUER, "oauth_token_issuers": "*,https://sts.test/"}
+    site = Site(settings, body=TOKENS | {"access_token": SIGNER.token(iss=issuer)})
+    assert site.ask("/sso/token", REFRESH).status == 200
+
+
+@pytest.mark.parametrize(
+    "echo", ["top%3A%20secret", "top%3A+secret", b64encode(b"ui:top%3A%20secret").decode()]
+)
+def test_secret_is_not_repeated_as_it_was_sent(echo: str) -> None:
+    body = {"error": "invalid_request", "error_description": f"cannot read {echo}"}
+    answer = Site({"sso_client_secret": SECRET}, status=400, body=body).ask("/sso/token", CODE)
+    assert "(cannot read ...)" in answer.text
+
+
+def test_requests_to_the_provider_have_a_rate_and_save_none_up() -> None:
+    sign_on = SignOn(
+        load(None, {"oauth_resource_server_id": "mq", "oauth_issuer": ISSUER, "sso_client_id": "ui"})
+    )
+    for now_s in (100.0, 5000.0):
+        waits = [sign_on._take_turn(now_s) for _ in range(REQUESTS_PER_S_MAX + 1)]
+        assert (waits[0], waits[-1]) == (0, pytest.approx(1))
 
 
 def test_logout_needs_neither_endpoint_of_the_provider() -> None:
