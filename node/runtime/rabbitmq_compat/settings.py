@@ -18,6 +18,7 @@ from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import UnusableBackend
 from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS_KEY, ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
+from node.runtime.rabbitmq_compat.sign_on import SIGN_ON
 from node.runtime.rabbitmq_compat.sources import Sources
 from node.runtime.rabbitmq_compat.translation import translate
 from node.storage.data_directory import REMOTE_GUEST_MARKER, has_data
@@ -123,7 +124,7 @@ def _translated_config(
     scratch: Path | None,
 ) -> Config:
     unusable: dict[str, str] = {}
-    while True:  # once more for each of REMOTE_BACKENDS, at most
+    while True:  # once more for each of REMOTE_BACKENDS and for single sign-on, at most
         try:
             translation = translate(
                 rabbitmq.entries, rabbitmq.plugins, processes=own.processes, unusable=unusable
@@ -187,6 +188,8 @@ def _error_with_rabbitmq_key(
     flag, _, reason = str(error).partition(": ")
     name = flag.removeprefix("--").replace("-", "_")
     text = f"{translated[name].entry.origin}: {reason}" if name in translated else str(error)
+    if name.startswith("sso_") and name in translated:
+        return UnusableBackend(SIGN_ON, text)
     if "auth_backends" in translated and name not in explicit:
         for backend, prefix in _BACKEND_PREFIXES.items():
             if backend in translated["auth_backends"].value and name.startswith((prefix, "auth_cache_")):

@@ -11,6 +11,8 @@ from node.config.sign_on import ANY_ISSUER, check_provider_url
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys
 
+SIGN_ON: Final = "sign_on"
+"""Its name in `UnusableBackend`."""
 REDIRECT_PATH: Final = "js/oidc-oauth/login-callback.html"
 """RabbitMQ's, which the provider already knows."""
 _URL_SETTINGS_BY_KEY: Final = {
@@ -30,8 +32,8 @@ _ONLY_VALUES: Final = {
 }
 
 
-def translate_sign_on(keys: Keys) -> None:
-    """Call it when the settings for tokens are final."""
+def translate_sign_on(keys: Keys, fault: str | None) -> None:
+    """Call it when the settings for tokens are final. `fault`: why the settings of a former try were refused."""
     keys.take_value("management.oauth_enabled", "false")
     keys.take_value("management.disable_basic_auth", "false")
     if "oauth_resource_server_id" in keys.settings and (
@@ -43,7 +45,9 @@ def translate_sign_on(keys: Keys) -> None:
     try:
         _check(keys)
     except ConfigError as error:
-        keys.notes.append(f"{enabled.origin}: single sign-on stays off: {error}")
+        fault = str(error)
+    if fault:
+        keys.notes.append(f"{enabled.origin}: single sign-on stays off: {fault}")
     else:
         _translate(keys, enabled)
 
@@ -78,7 +82,7 @@ def _translate(keys: Keys, enabled: ConfEntry) -> None:
             params = {entry.key.split(".", 2)[2]: entry.value for entry in entries}
             keys.put(f"sso_{endpoint}_params", json.dumps(params), entries[0])
     keys.put("sso_redirect_path", REDIRECT_PATH, enabled)
-    keys.put("oauth_token_issuers", ANY_ISSUER, enabled)  # the tokens that have worked so far still do
+    keys.put("oauth_token_issuers", ANY_ISSUER, enabled)  # programs keep the tokens that have worked so far
     keys.take_value("management.oauth_disable_basic_auth", "false")
     if entry := keys.take_value("management.oauth_disable_basic_auth", "true"):
         keys.put("sso_password_form", "false", entry)

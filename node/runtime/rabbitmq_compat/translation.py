@@ -16,7 +16,7 @@ from node.runtime.rabbitmq_compat.auth_backends import BackendTranslator
 from node.runtime.rabbitmq_compat.conf_keys import NODE_IP_VARIABLE, ConfEntry, parse_size
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, check_restrictions, unsupported_key_error
-from node.runtime.rabbitmq_compat.sign_on import translate_sign_on
+from node.runtime.rabbitmq_compat.sign_on import SIGN_ON, translate_sign_on
 from node.runtime.rabbitmq_compat.thresholds import translate_thresholds
 
 _ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
@@ -125,7 +125,7 @@ def translate(
     _loopback_users(keys)
     _oauth(keys)
     _backends(keys, unusable)
-    translate_sign_on(keys)
+    translate_sign_on(keys, unusable.get(SIGN_ON))
     _mechanisms(keys)
     _default_user_tags(keys)
     _log(keys)

@@ -67,6 +67,11 @@ def test_hidden_form_is_not_taken_for_protection(container: Container) -> None:
         (f"{TOKENS}{ON}management.oauth_response_type = token", "must be code"),
         (f"{TOKENS}{ON}management.oauth_client_secret = encrypted:hush", "cannot decrypt"),
         (f"{TOKENS}{ON}management.oauth_provider_url = http://id.test", "begins with https://"),
+        (
+            f"{TOKENS.replace('issuer', 'jwks_url')}{ON}auth_oauth2.issuer = ''",
+            "needs the URL of the provider",
+        ),
+        (TOKENS.replace("//", "//anna:hush@") + ON, "take the login out of oauth_issuer"),
     ],
 )
 def test_node_starts_without_single_sign_on_and_says_why(
@@ -76,6 +81,12 @@ def test_node_starts_without_single_sign_on_and_says_why(
     assert config.sso_client_id == ""
     assert any("single sign-on stays off" in note and reason in note for note in config.notes)
     assert "hush" not in str(config.notes)
+
+
+def test_node_starts_if_its_own_settings_switch_tokens_off(container: Container) -> None:
+    config = container.load(TOKENS + ON, WARREN_OAUTH_ISSUER="", WARREN_OAUTH_RESOURCE_SERVER_ID="")
+    assert config.sso_client_id == ""
+    assert "single sign-on stays off" in str(config.notes)
 
 
 @pytest.mark.parametrize(
