@@ -112,6 +112,8 @@ def alarms(sources: Path) -> Iterator[str]:
         text = file.read_text()
         for call in ast.walk(ast.parse(text if "alarm" in text.lower() else "")):
             match call:
+                case ast.Call(ast.Attribute(attr="get")):
+                    pass  # it reads a field of an alarm
                 case ast.Call(function, [ast.Constant(name), *_]) if "alarm" in ast.unparse(function).lower():
                     yield f"alarm {name}"
 
