@@ -24,6 +24,7 @@ from node.cli.http_client import (
     send_request,
 )
 from node.cli.output import print_note, print_warnings
+from node.cli.same_cluster import SameCluster
 from node.cli.waiting import send_and_wait
 from node.config.textfile import SecretFile, TextError, read_secret_file
 from node.fatal_errors import ConfigError
@@ -123,6 +124,7 @@ class ApiClient:
         given = locate(url)
         target = given or Target.parse(DEFAULT_URL, URL_VARIABLE)
         self.context = url if isinstance(url, Context) else None
+        self.same_cluster = SameCluster.of(url)
         self._former_password: str | None = None
         if target.user is None:
             # Another machine must not learn the password of this one.
@@ -166,16 +168,14 @@ class ApiClient:
 
     def put(self, *path: str, body: object) -> bool:
         """Returns whether the entity was created."""
-        return _print_response_warnings(self._request("PUT", path, body=body)).status == 201
+        return self._print_warnings(self._request("PUT", path, body=body)).status == 201
 
     def change(
         self, method: str, *path: str, body: object = None, reason: str | None = None, **query: str
     ) -> Any:
         """Prints the warnings, and returns what `post` does. `reason` goes to a client whose connection is closed."""
         headers = {"X-Reason": reason} if reason else {}
-        response = _print_response_warnings(
-            self._request(method, path, body=body, query=query, headers=headers)
-        )
+        response = self._print_warnings(self._request(method, path, body=body, query=query, headers=headers))
         return self._parse(response, method, path) if response.body else None
 
     def change_with_effects(self, method: str, *path: str, body: object = None) -> Any:
@@ -183,7 +183,7 @@ class ApiClient:
         response = self._request(method, path, body=body, query={"effects": "true"})
         if response.status == 200 and response.body:
             return self._parse(response, method, path)
-        _print_response_warnings(response)
+        self._print_warnings(response)
         return {}
 
     def preview(self, method: str, *path: str, body: object = None) -> Any:
@@ -232,6 +232,10 @@ class ApiClient:
             self._raise_error(response, method, path)
         return response
 
+    def _print_warnings(self, response: Response) -> Response:
+        print_warnings(map(self.same_cluster.sentence, response.warnings))
+        return response
+
     def _parse(self, response: Response, method: str, path: tuple[str, ...]) -> Any:
         try:
             return json.loads(response.body)
@@ -269,11 +273,6 @@ class ApiClient:
             _MESSAGE_BY_ERROR_CODE.get(reason or "", reason)
             or f"{target.where}: {response.status} for {method} /api/{'/'.join(path)}"
         )
-
-
-def _print_response_warnings(response: Response) -> Response:
-    print_warnings(response.warnings)
-    return response
 
 
 def _is_failed_login(response: Response) -> bool:

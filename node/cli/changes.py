@@ -45,12 +45,12 @@ def apply_or_preview(
         else:
             print_line("it would drop no queued message, and switch nothing off")
         print_meanings(given)
-        print_effects(outcome, is_preview=True)
+        print_effects(outcome, api.same_cluster, is_preview=True)
         return
     outcome = api.change_with_effects(method, *path, body=body)
     print_line(done)
     print_meanings(given)
-    print_effects(outcome, is_preview=False)
+    print_effects(outcome, api.same_cluster, is_preview=False)
     print_warnings(describe_warnings(outcome))
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from node.cli.output import Item, format_count, print_note
+from node.cli.same_cluster import SameCluster
 
 NAMES_MAX: Final = 5
 LINES_MAX: Final = 10
@@ -19,16 +20,16 @@ def describe_ignored_arguments(queue: Item) -> list[str]:
     ]
 
 
-def print_effects(outcome: Item, *, is_preview: bool) -> None:
+def print_effects(outcome: Item, cluster: SameCluster, *, is_preview: bool) -> None:
     """Which settings change where, and what overrides the rest. Nodes before release 1.2 tell neither."""
     if "changed" in outcome and not outcome["changed"]:
         why = "" if outcome["matched"] else ": it matches no queue or exchange"
         print_note(f"no setting in force {'would change' if is_preview else 'has changed'}{why}")
-    for line in describe_effects(outcome, is_preview=is_preview):
+    for line in describe_effects(outcome, cluster, is_preview=is_preview):
         print_note(line)
 
 
-def describe_effects(outcome: Item, *, is_preview: bool) -> Iterator[str]:
+def describe_effects(outcome: Item, cluster: SameCluster, *, is_preview: bool) -> Iterator[str]:
     changed, overridden = outcome.get("changed", ()), outcome.get("overridden", ())
     verb = "would change" if is_preview else "changed"
     for change in changed[:LINES_MAX]:
@@ -42,7 +43,7 @@ def describe_effects(outcome: Item, *, is_preview: bool) -> Iterator[str]:
     for override in overridden[:LINES_MAX]:
         yield f"warning: {_subject(override)}: {override['reason']}"
         if override["remedy"]:
-            commands = " && ".join(override["commands"])
+            commands = " && ".join(map(cluster.command, override["commands"]))
             yield f"{override['remedy']}: {commands}" if commands else override["remedy"]
     if rest := len(overridden[LINES_MAX:]):
         yield f"warning: {format_count(rest, 'more setting')} not in force"

@@ -37,8 +37,10 @@ def test_doctor_prints_each_command_once_and_names_as_text(peer: type[Peer], cap
 def test_doctor_says_what_it_has_not_checked(peer: type[Peer], capsys) -> None:
     unchecked = [{"item": each, "reason": "why"} for each in ("tls", "disks")]
     peer.responses.append((200, json.dumps(REPORT | {"unchecked": unchecked})))
-    assert main(["doctor"]) == 0
-    assert capsys.readouterr().out.startswith(
+    assert main(["doctor"]) == 1
+    out, err = capsys.readouterr()
+    assert err == "warren: 2 items could not be checked fully: why\n"
+    assert out.startswith(
         "Nothing was found in what could be checked.\n\nNot fully checked (why): tls, disks\nPassed: zones\n"
     )
 

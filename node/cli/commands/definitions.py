@@ -81,7 +81,8 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         plan = _dry_run_import(api, options, part) if needs_plan else None
         remarks = api.post(*_api_path(options), body=part, **query) or plan or {}
         left_out += remarks.get("left_out", ())
-        for text in (*describe_remarks(remarks), *describe_effects(remarks, is_preview=False)):
+        effects = describe_effects(remarks, api.same_cluster, is_preview=False)
+        for text in (*describe_remarks(remarks), *effects):
             print_note(text)
     print_line(f"imported: {_describe_counts(definitions, left_out)}")
 
@@ -129,7 +130,7 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
         print(table(("ACTION", "KIND", "VHOST", "NAME", "WHAT"), rows), flush=True)
     else:
         print_line("nothing would change")
-    for text in describe_effects(plan, is_preview=True):
+    for text in describe_effects(plan, api.same_cluster, is_preview=True):
         print_note(text)
 
 

@@ -10,13 +10,15 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.http_client import NotFound, RequestError
 from node.cli.output import Item, format_count, print_line, printable, show_json
+from node.cli.same_cluster import SameCluster
 
 WIDTH_MAX = 110
 
 
 def add_doctor(commands: Commands) -> None:
     parser = add_command(commands, "doctor", _doctor, "check the cluster against the production checklist")
-    parser.description = f"{parser.description}\nIt changes nothing, and exits with 1 if it finds something."
+    outcome = "It changes nothing, and exits with 1 if it finds something or cannot check an item."
+    parser.description = f"{parser.description}\n{outcome}"
     add_json(parser)
 
 
@@ -25,10 +27,13 @@ def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
     if options.json:
         show_json(report)
     else:
-        _print_report(report)
+        _print_report(report, api.same_cluster)
     if report["findings"]:
         count = format_count(len(report["findings"]), "finding")
         raise RequestError(f"{count}; docs/operations/production.md explains each item")
+    if unchecked := {each["item"] for each in report["unchecked"]}:
+        count, reason = format_count(len(unchecked), "item"), report["unchecked"][0]["reason"]
+        raise RequestError(f"{count} could not be checked fully: {reason}")
 
 
 def get_from_new_node(api: ApiClient, *path: str) -> Item:
@@ -43,8 +48,8 @@ def get_from_new_node(api: ApiClient, *path: str) -> Item:
     return answer
 
 
-def _print_report(report: Item) -> None:
-    _print_findings(report["findings"])
+def _print_report(report: Item, cluster: SameCluster) -> None:
+    _print_findings(report["findings"], cluster)
     if not report["findings"]:
         print_line("Nothing was found" + " in what could be checked" * bool(report["unchecked"]) + ".")
         print_line("")
@@ -60,7 +65,7 @@ def _print_report(report: Item) -> None:
         _print_wrapped(f"{each['item']}: {each['text']}", indent="  ")
 
 
-def _print_findings(findings: list[Item]) -> None:
+def _print_findings(findings: list[Item], cluster: SameCluster) -> None:
     """Several findings can end by the same commands, which are printed once."""
     item_by_commands: dict[tuple[str, ...], str] = {}
     for each in findings:
@@ -72,7 +77,10 @@ def _print_findings(findings: list[Item]) -> None:
         else:
             item_by_commands[commands] = each["item"]
             for command in commands:
-                print_line(f"    {command}")
+                print_line(f"    {cluster.command(command)}")
+        print_line("")
+    if cluster.options and any("`warren " in each["remedy"] for each in findings):
+        _print_wrapped(f"To run a command that a sentence names on this cluster, add {cluster.options}")
         print_line("")
 
 

@@ -96,7 +96,7 @@ def _describe_fault_tolerance(cluster: Item) -> str:
 def _drain(api: ApiClient, options: argparse.Namespace) -> None:
     names = _split_node_names(options.names)
     if options.all_but:
-        _check_kept_names(api.get("cluster"), names)
+        _check_kept_names(api, names)
         draining = api.replace("cluster", "members", body={"names": names})["draining"]
         names = [member["name"] for member in draining]
     else:
@@ -118,16 +118,18 @@ def _split_node_names(words: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _check_kept_names(cluster: Item, names: Sequence[str]) -> None:
+def _check_kept_names(api: ApiClient, names: Sequence[str]) -> None:
     """An unknown name may be that of a node that has yet to join. But a typing error must not drain a running one."""
+    cluster = api.get("cluster")
     known = {each["name"] for each in (*cluster["members"], *cluster["removed"])}
     unknown = [name for name in names if name not in known]
     running = [each["name"] for each in cluster["members"] if each["is_up"] and each["state"] != "leaving"]
     others = [name for name in running if name not in names]
     if unknown and others:
+        command = api.same_cluster.command(f"warren drain {' '.join(others)}")
         raise RequestError(
             f"the cluster has no node {unknown[0]!r}, so nothing was changed: "
-            f"correct the name, or use `warren drain {' '.join(others)}`"
+            f"correct the name, or use `{command}`"
         )
 
 
@@ -138,10 +140,11 @@ def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
         return [member for member in cluster["members"] if member["id"] in draining]
 
     words = " ".join(draining.values())
+    drain, undrain = [api.same_cluster.command(f"warren {verb} {words}") for verb in ("drain", "undrain")]
     cluster = wait_for_moves(
         api,
         lambda cluster: [member["move"] for member in left_over(cluster) if member["state"] == "leaving"],
-        resume=f"the drain goes on: `warren drain {words}` waits for it, `warren undrain {words}` cancels it",
+        resume=f"the drain goes on: `{drain}` waits for it, `{undrain}` cancels it",
         draining=list(draining),
     )
     if staying := [member["name"] for member in left_over(cluster)]:
@@ -168,10 +171,11 @@ def _replicas(api: ApiClient, options: argparse.Namespace) -> None:
         if options.no_wait:
             print_line(f"replicas: {wanted} wanted; `warren nodes` shows the progress")
             return
+        again = api.same_cluster.command(f"warren replicas {wanted}")
         cluster = wait_for_moves(
             api,
             lambda cluster: [move for move in cluster["moves"] if move["kind"] == "rebalance"],
-            resume=f"the change goes on: `warren replicas {wanted}` waits for it again",
+            resume=f"the change goes on: `{again}` waits for it again",
         )
     print_line(_describe_fault_tolerance(cluster))
 

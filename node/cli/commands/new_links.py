@@ -109,9 +109,8 @@ def _add_upstream(api: ApiClient, options: argparse.Namespace) -> None:
             f"federation-upstream={options.name}",
             *(["--vhost", options.vhost] if options.vhost else []),
         ]
-        print_note(
-            f"a policy chooses what it federates: warren policies set NAME PATTERN {shlex.join(words)}"
-        )
+        command = api.same_cluster.command(f"warren policies set NAME PATTERN {shlex.join(words)}")
+        print_note(f"a policy chooses what it federates: {command}")
 
 
 def _add_bridge(api: ApiClient, options: argparse.Namespace) -> None:
