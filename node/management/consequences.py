@@ -28,8 +28,8 @@ from node.management.view.node import NodeView
 from node.system.cooperative import clear_cooperatively, yield_if_due
 from node.units import format_duration
 
-EXPIRY_MARGIN_MS: Final = 5_000
-"""A message that is this close to a new limit of age may be gone by the time that the change is made."""
+EXPIRY_MARGIN_MS: Final = 30_000
+"""A message that is this close to a new limit of age may be gone before the operator has checked the change."""
 
 
 class Effect(StrEnum):
@@ -137,6 +137,7 @@ def _queue_findings(
         _length_warnings(old, new, queued, fate),
         _age_warnings(old, new, queued, fate, now_ms),
         _failure_warnings(old, new, held, fate),
+        _retry_warnings(old, new, held, fate),
         _expiry_warnings(old, new, held),
         _dead_letter_warnings(old, new, held, has_target=has_target),
     ):
@@ -272,6 +273,18 @@ def _failure_warnings(old: Settings, new: Settings, held: QueueStats | None, fat
         yield f"{limit}: any messages that have already failed more often are {fate}"
     elif held.failures_max > new.delivery_limit:
         yield f"{limit}: some messages have already failed more often, and are {fate} at once"
+
+
+def _retry_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+    """The ages and failures of messages that wait for a retry are not known."""
+    if held is None or not held.delayed or old.retry_type == "disabled":
+        return
+    for key, was, now, excess in (
+        ("message-ttl", old.ttl_ms, new.ttl_ms, "are older"),
+        ("delivery-limit", old.delivery_limit, new.delivery_limit, "have failed more often"),
+    ):
+        if _is_limit_lowered(was, now):
+            yield f"{key} {now:,}: any messages that wait for a retry and {excess} are {fate} when they are due"
 
 
 def _expiry_warnings(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[str]:

@@ -17,6 +17,8 @@ from node.management.effects.settings import Setting, is_same_value, profile_of,
 
 VALUE_CHARS_MAX: Final = 80
 """In a sentence."""
+REMEDIES_MAX: Final = 100
+"""For overridden values. Each is tried out, and every queue may have a value of its own."""
 _EXCHANGE_KEYS: Final = frozenset({ALTERNATE, *FEDERATION_KEYS})
 _SOURCE_TEXTS: Final = {
     "argument": "its own argument",
@@ -92,8 +94,9 @@ class OverrideFinder:
         for policy, winner, override in self._hidden:
             _advise_outranking(override, policy, winner, self._reaches[policy])
             yield override
-        for override, record, value in self._examples:
-            _advise_setting(override, record, value)
+        for number, (override, record, value) in enumerate(self._examples):
+            if number < REMEDIES_MAX:
+                _advise_setting(override, record, value)
             yield override
         yield from (each for each in self._groups.values() if each.by is None)
 

@@ -158,6 +158,15 @@ def test_like_queues_are_examined_once(monkeypatch: pytest.MonkeyPatch) -> None:
     assert (len(change["names"]), len(calls)) == (300, 3)
 
 
+def test_remedies_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overrides, "REMEDIES_MAX", 2)
+    api = ApiDriver()
+    for length in range(3):
+        api("PUT", f"{QUEUE}{length}", {"durable": True, "arguments": {"x-max-length": length}})
+    found = api("PUT", f"dry-run/{POLICY}", policy({"max-length": 5})).json["overridden"]
+    assert [len(each["commands"]) for each in found] == [1, 1, 0]
+
+
 def fail_twice(api: ApiDriver) -> None:
     assert [take(api, 2, "reject_requeue_true") for _ in range(2)] == [2, 2]
 
@@ -204,6 +213,19 @@ def test_warning_comes_exactly_when_messages_go(
         warnings = reasons(api("PATCH", f"{QUEUE}?effects=true", {"arguments": {f"x-{key}": value}}))
         api.alone.wait(100)
         assert bool(warnings) == (kept() < 7) == (value is harmful), warnings
+
+
+def test_backlog_that_expires_in_a_moment_is_warned_of() -> None:
+    assert reasons(with_backlog(ApiDriver())("PUT", f"dry-run/{POLICY}", policy({"message-ttl": 20_000})))
+
+
+@pytest.mark.parametrize("limit", [{"delivery-limit": 0}, {"message-ttl": 1_000}])
+def test_messages_that_wait_for_a_retry_are_warned_of(limit: dict[str, int]) -> None:
+    api = with_backlog(ApiDriver(), {"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_000})
+    assert take(api, 7, "reject_requeue_true") == 7
+    (warning,) = reasons(api("PUT", f"{POLICY}?effects=true", policy(limit)))
+    api.alone.wait(100)
+    assert "wait for a retry" in warning and take(api, 7) == 0
 
 
 def test_queue_in_use_does_not_expire() -> None:
