@@ -8,7 +8,7 @@ import urllib.error
 import urllib.request
 import zipfile
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote, quote_plus
@@ -23,6 +23,7 @@ from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 PROCESS_FILES = {"versions", "settings", "status", "alarms", "process", "raft", "memory", "metrics", "log"}
+PROCESS_FILES |= {"tracebacks"}
 MARK = "Zq7"
 """Each planted secret begins and ends with it, so that a part of one is found too."""
 
@@ -181,6 +182,17 @@ def test_has_what_a_report_needs_and_no_secret(
     assert "guest" in [each["item"] for each in json.loads(bundle["cluster/doctor.json"])["findings"]]
     assert "reading n3 (4 of 4)" in output and "nothing is missing" in output
     assert (stat.S_IMODE(file.stat().st_mode), list(tmp_path.iterdir())) == (0o600, [file])
+
+
+def test_node_that_is_down_or_waits(tmp_path: Path) -> None:
+    with closing(Cluster(tmp_path / "waiting")) as waiting:
+        node = waiting.nodes[0]
+        refused = node.command("debug-bundle", str(tmp_path / "bundle.zip"))
+        assert (refused.returncode, refused.stderr.count("\n")) == (1, 1), refused.stderr
+        node.start()
+        assert wait_for(lambda: "n2 does not answer" in str(node.status()["alarms"]), READY_S_MAX)
+        bundle, output = read_bundle(node, tmp_path / "bundle.zip")
+    assert "n2 does not answer" in bundle["nodes/n1/status.json"] and "does not serve yet" in output
 
 
 def test_says_what_is_missing_without_a_majority(cluster: Cluster, tmp_path: Path) -> None:

@@ -5,6 +5,7 @@ import sys
 from collections import deque
 from logging.handlers import QueueHandler
 from queue import SimpleQueue
+from traceback import walk_tb
 from typing import Any, Final, NamedTuple
 
 from node.system.logs import LEVELS, area_of
@@ -14,6 +15,10 @@ BYTES_MAX: Final = 1 << 20
 """Memory for all texts together."""
 LINE_CHARS_MAX: Final = 2000
 """Characters of one line. Only the copy in the buffer is truncated."""
+TRACEBACKS_MAX: Final = 20
+FRAMES_MAX: Final = 40
+"""The innermost ones of an exception."""
+CAUSES_MAX: Final = 5
 
 
 class LogQuery(NamedTuple):
@@ -37,10 +42,24 @@ class LogBuffer(QueueHandler):
 
     def __init__(self) -> None:
         self._lines: deque[dict[str, Any]] = deque()
+        self._tracebacks: dict[tuple[str, ...], dict[str, Any]] = {}  # the newest last
         self._bytes = 0
         self._count = 0  # of all lines so far
         super().__init__(SimpleQueue())  # which `enqueue` does not use
         self.setFormatter(_RedactingFormatter())
+
+    def prepare(self, record: logging.LogRecord) -> Any:
+        if record.exc_info and record.exc_info[1] is not None:
+            frames = _frames_of(record.exc_info[1])
+            count = self._tracebacks.pop(frames, {}).get("count", 0) + 1
+            self._tracebacks[frames] = {
+                "last_ms": int(record.created * 1000),
+                "count": count,
+                "frames": frames,
+            }
+            if len(self._tracebacks) > TRACEBACKS_MAX:
+                del self._tracebacks[next(iter(self._tracebacks))]
+        return super().prepare(record)
 
     def enqueue(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
@@ -70,12 +89,31 @@ class LogBuffer(QueueHandler):
                 matches.append(line)
         return matches
 
+    def tracebacks(self) -> list[dict[str, Any]]:
+        """Each of the newest ones once, with how often and when it was last logged."""
+        return list(self._tracebacks.copy().values())
+
 
 def install_log_buffer() -> LogBuffer:
     """Keep what this process writes to its log from now on."""
     lines = LogBuffer()
     logging.getLogger().addHandler(lines)
     return lines
+
+
+def _frames_of(error: BaseException) -> tuple[str, ...]:
+    """The places and the type of each cause, and then its own. It has no message, which may contain secrets."""
+    lines: list[str] = []
+    for _ in range(CAUSES_MAX):
+        places = [
+            f"{frame.f_code.co_filename}, line {line}, in {frame.f_code.co_qualname}"
+            for frame, line in walk_tb(error.__traceback__)
+        ]
+        lines[:0] = [*places[-FRAMES_MAX:], type(error).__name__]
+        if (cause := error.__cause__ or error.__context__) is None:
+            break
+        error = cause
+    return tuple(lines)
 
 
 class _RedactingFormatter(logging.Formatter):

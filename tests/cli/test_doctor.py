@@ -82,3 +82,23 @@ def test_failed_write_leaves_the_old_file(peer: type[Peer], tmp_path: Path, monk
 def test_bad_target_is_refused_before_any_request(peer: type[Peer], tmp_path: Path, name: str) -> None:
     (tmp_path / "link").symlink_to("elsewhere")
     assert (main(["debug-bundle", str(tmp_path / name)]), peer.requests) == (2, [])
+
+
+UNREADY = (503, '{"reason": "this node waits"}')
+
+
+def test_bundle_of_a_node_without_an_api_has_its_status(peer: type[Peer], tmp_path: Path, capsys) -> None:
+    status = {"node": "left", "cluster": "c", "members": [{"name": "right7", "address": "mq7:1"}]}
+    peer.responses += [UNREADY, (200, json.dumps(status | {"alarms": ["waits for right7 at mq7:1 Zq7"]}))]
+    assert main(["debug-bundle", str(tmp_path / "b.zip")]) == 0
+    with zipfile.ZipFile(tmp_path / "b.zip") as archive:
+        assert json.loads(archive.read("nodes/left/status.json"))["alarms"] == [
+            "waits for right7 at mq7:1 ***"
+        ]
+    assert "all but the status of left" in capsys.readouterr().err
+
+
+def test_bundle_of_a_silent_node_names_the_way_out(peer: type[Peer], tmp_path: Path, capsys) -> None:
+    peer.responses += [UNREADY, UNREADY]
+    assert main(["debug-bundle", str(tmp_path / "b.zip")]) == 1
+    assert "URL of any node that serves" in capsys.readouterr().err and not list(tmp_path.iterdir())

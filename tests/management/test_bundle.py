@@ -10,6 +10,7 @@ from node.config.settings import SECRETS, Config
 from node.management.bundle import topology
 from node.management.bundle.settings import SHOWN, URLS, shown_settings
 from node.management.bundle.words import WordFilter, make_filter
+from node.system.log_buffer import TRACEBACKS_MAX, LogBuffer
 from tests.management.api.client import ApiDriver
 
 SECRET = "Zq7-of-sixteen-characters"
@@ -104,3 +105,27 @@ def test_line_of_the_log_stays_one_line() -> None:
     api = ApiDriver()
     api.lines.handle(logging.LogRecord("node", logging.INFO, "", 0, "node\nstops \x1b[2J", None, None))
     assert api("GET", "debug/nodes/n1").json["files"]["log.txt"].endswith("INFO node: node\\nstops ***[***\n")
+
+
+def test_traceback_keeps_its_frames_and_loses_its_text() -> None:
+    api = ApiDriver()
+    try:
+        try:
+            raise KeyError(SECRET)
+        except KeyError as cause:
+            raise ValueError(SECRET) from cause
+    except ValueError as error:
+        for _ in range(2):
+            api.lines.handle(logging.makeLogRecord({"name": "node", "exc_info": (ValueError, error, None)}))
+    files = api("GET", "debug/nodes/n1").json["files"]
+    (found,) = files["tracebacks.json"]
+    assert (found["count"], found["frames"][1::2]) == (2, ["KeyError", "ValueError"])
+    assert found["frames"][0].startswith(f"{__file__}, line ") and SECRET not in json.dumps(files)
+
+
+def test_tracebacks_are_bounded() -> None:
+    lines = LogBuffer()
+    for number in range(TRACEBACKS_MAX + 1):
+        kind = type(f"Error{number}", (Exception,), {})
+        lines.handle(logging.makeLogRecord({"name": "node", "exc_info": (kind, kind(), None)}))
+    assert (len(lines.tracebacks()), lines.tracebacks()[0]["frames"]) == (TRACEBACKS_MAX, ("Error1",))

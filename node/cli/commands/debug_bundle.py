@@ -8,6 +8,7 @@ import re
 import stat
 import time
 import zipfile
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
 from node.cli.command_words import WordGuard
 from node.cli.commands.doctor import get_from_new_node
-from node.cli.http_client import RequestError
+from node.cli.http_client import RequestError, Unavailable
 from node.cli.output import format_count, print_line, print_note, printable
 from node.cli.progress_line import ProgressLine
 from node.fatal_errors import ConfigError
@@ -26,6 +27,7 @@ FILE_BYTES_MAX = 16 << 20
 BUNDLE_BYTES_MAX = 128 << 20
 """Both before compression. A file that does not fit is reported as missing."""
 PRIVATE_MODE = 0o600
+STATUS_TIMEOUT_S = 10.0
 INTRODUCTION = """\
 A debug bundle of Warren, made by warren {version} at {time}.
 
@@ -66,8 +68,12 @@ class _Bundle:
         self._write(
             "README.txt", (INTRODUCTION.format(version=node.__version__, time=now) + "".join(lines)).encode()
         )
-        self._archive.close()
+        self.close()
         return self._buffer.getvalue()
+
+    def close(self) -> None:
+        """An archive that is still open at exit may print a traceback."""
+        self._archive.close()
 
     def _write(self, name: str, data: bytes) -> None:
         """No name that a server has sent may lead out of the folder in which somebody unpacks this."""
@@ -79,9 +85,25 @@ class _Bundle:
 def _debug_bundle(api: ApiClient, options: argparse.Namespace) -> None:
     file: Path = options.file
     _check_target(file)
-    names = get_from_new_node(api, "debug", "nodes")["names"]
-    parts = [("cluster",), *(("nodes", name) for name in names)]
-    bundle, answered = _Bundle(), 0
+    with closing(_Bundle()) as bundle:
+        try:
+            names = get_from_new_node(api, "debug", "nodes")["names"]
+        except Unavailable as error:
+            _gather_status(api, bundle, error)
+        else:
+            _gather_parts(api, bundle, names)
+        data = bundle.finish()
+    _write_privately(file, data)
+    for each in bundle.missing:
+        print_note(f"missing of {each}")
+    state = (
+        f"it lacks {format_count(len(bundle.missing), 'part')}" if bundle.missing else "nothing is missing"
+    )
+    print_line(f"wrote {file} ({-(-len(data) // 1024):,} KiB); {state}")
+
+
+def _gather_parts(api: ApiClient, bundle: _Bundle, names: list[str]) -> None:
+    parts, answered = [("cluster",), *(("nodes", name) for name in names)], 0
     with ProgressLine() as progress:
         for number, path in enumerate(parts, start=1):
             subject = "the cluster" if len(path) == 1 else path[-1]
@@ -96,14 +118,28 @@ def _debug_bundle(api: ApiClient, options: argparse.Namespace) -> None:
                 bundle.add("/".join([*path, name]), content)
     if not answered:
         raise RequestError(f"no bundle is written; missing of {bundle.missing[0]}")
-    data = bundle.finish()
-    _write_privately(file, data)
-    for each in bundle.missing:
-        print_note(f"missing of {each}")
-    state = (
-        f"it lacks {format_count(len(bundle.missing), 'part')}" if bundle.missing else "nothing is missing"
+
+
+def _gather_status(api: ApiClient, bundle: _Bundle, refusal: Unavailable) -> None:
+    """Of a standby, or of a node that waits for its cluster. It has no API, but its status says why."""
+    # Imported here: they load much of a node.
+    import asyncio  # noqa: PLC0415
+
+    from node.cli.status import fetch  # noqa: PLC0415
+    from node.management.bundle.words import filter_for  # noqa: PLC0415
+
+    advice = "give the URL of any node that serves, which gathers from all others"
+    try:
+        status: Any = fetch(api.target, "/status?queues=0", timeout_s=STATUS_TIMEOUT_S)
+    except RequestError:
+        raise RequestError(f"no bundle is written, because {refusal}; {advice}") from None
+    names = [each[field] for each in status["members"] for field in ("name", "address")]
+    words = filter_for(
+        [status["node"], status["cluster"], *names, *[each.rpartition(":")[0] for each in names]]
     )
-    print_line(f"wrote {file} ({-(-len(data) // 1024):,} KiB); {state}")
+    bundle.add(f"nodes/{status['node']}/status.json", asyncio.run(words.value(status)))
+    why = "is of a standby" if status.get("standby") else "does not serve yet"
+    bundle.missing.append(f"the cluster: all but the status of {status['node']}, which {why}; {advice}")
 
 
 def _check_target(file: Path) -> None:

@@ -24,11 +24,11 @@ from node.system.cooperative import map_cooperatively, yield_to_loop
 from node.system.log_buffer import LINES_MAX, LogQuery
 
 LIBRARIES: Final = ("aiohttp", "grpcio", "lmdb", "pydantic", "uvloop")
-_OWN_FILES: Final = "settings, status, Raft state, memory and versions of libraries"
+_OWN_FILES: Final = "settings, status, Raft state, memory, tracebacks and versions of libraries"
 
 
 class Internals(Query, about="internals"):
-    """One row, with the `settings` of the process that may be shown, its `versions` and its `status`."""
+    """One row, with the `settings` of the process that may be shown, its `versions`, `status` and `tracebacks`."""
 
 
 @dataclass(slots=True)
@@ -47,7 +47,7 @@ async def answer_internals(managed: ManagedNode, _query: Internals) -> AsyncIter
     await yield_to_loop()
     row["settings"] = shown_settings(managed.config())
     await yield_to_loop()
-    yield [row]
+    yield [row | {"tracebacks": managed.stats.local.lines.tracebacks()}]
 
 
 def _versions() -> dict[str, str]:
@@ -116,6 +116,7 @@ async def _internal_files(internals: dict[str, Any], words: WordFilter) -> dict[
     return {
         "versions.json": internals["versions"],
         "settings.json": internals["settings"],
+        "tracebacks.json": internals["tracebacks"],
         "raft.json": status.pop("shards"),
         "memory.json": status.pop("memory"),
         "status.json": status,

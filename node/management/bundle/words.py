@@ -9,7 +9,7 @@ import asyncio
 import errno
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
@@ -63,6 +63,11 @@ class WordFilter:
         word = piece.rstrip(".")
         is_known = word in self._vocabulary or word in self._names or word.startswith(self._directories)
         return piece if is_known or _NUMBER.fullmatch(word) else HIDDEN
+
+
+def filter_for(names: Iterable[str]) -> WordFilter:
+    """Where there is no metadata. It blocks while it reads the source."""
+    return WordFilter(_vocabulary(), {"", *names})
 
 
 async def make_filter(view: NodeView) -> WordFilter:
