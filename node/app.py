@@ -90,6 +90,7 @@ from node.session.interfaces import CheckLogin
 from node.storage.bus_errors import BUS_ERRORS
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
+from node.storage.roster_file import NO_SECRET_TEXT
 from node.storage.writer import Writer
 from node.system import swap
 from node.system.file_descriptors import clients_max
@@ -617,9 +618,7 @@ class Node:
         self._spawn(self._roster_follower.run(self._seeds))
         if not config.cluster_secret:
             if not self.roster.is_one_node:
-                raise StartupError(
-                    "this node has peers, but no cluster_secret: give it the one that they have"
-                )
+                raise StartupError(NO_SECRET_TEXT)
             logger.info("no node can join this one: for that, give all of them the same cluster_secret")
             return
         try:

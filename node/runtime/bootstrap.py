@@ -49,7 +49,7 @@ from node.runtime.standby.blank_node import Promoted, Standby
 from node.storage import fsync, rebuild, standby_copy
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import CRASH_FILE
-from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError
+from node.storage.data_directory import DataDirectory, StartupError, refuse_unused_copy
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
 from node.storage.errors import DiskFull, StoreError
@@ -91,15 +91,8 @@ class Bootstrap:
         self.local = LocalRoster(config, directory)
         if self._directory_history.member_of:
             self.local.recall(self._directory_history.member_of, 0)
-        if (
-            self._directory_history.member_of is None
-            and not config.standby_of
-            and (config.data / STANDBY_COPY).exists()
-        ):
-            raise StartupError(
-                f"data directory {config.data} has the copy of a standby, and this node would start empty beside it: "
-                f"set standby_of again, and run `warren standby promote` to use the copy; or delete {STANDBY_COPY}"
-            )
+        if self._directory_history.member_of is None:
+            refuse_unused_copy(config)
         self._is_store_open = False
         self._standby: Standby | None = None
         self.peer_states: Mapping[int, Peer] = {}

@@ -2,8 +2,10 @@
 
 import asyncio
 import logging
+import os
 from collections.abc import Iterator
 from itertools import combinations
+from pathlib import Path
 
 from node.config.addresses import Address
 from node.config.settings import Config
@@ -18,6 +20,7 @@ from node.runtime.protocols import configured_ports
 from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import read_inputs
 from node.storage.data_directory import has_data, inspect_directory
+from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers
 
 logger = logging.getLogger(__name__)
 
@@ -34,9 +37,13 @@ def check_config(config: Config) -> None:
     _check_peers(config)
     try:
         inspect_directory(config)
+        if not config.cluster_secret and os.access(config.data, os.R_OK) and has_stored_peers(config.data):
+            raise ConfigError(NO_SECRET_TEXT)
         _check_listeners(config)
     except StartupError as error:
         raise ConfigError(str(error)) from error
+    _warn_of_provider_ca(config)
+    _warn_if_not_writable(config.data)
     if inputs.definitions is not None:
         _check_definitions(config, inputs.definitions)
 
@@ -45,6 +52,24 @@ def _check_peers(config: Config) -> None:
     for one, other in combinations(config.peers, 2):
         if one.address == other.address:
             raise ConfigError(f"peers: {one.name} and {other.name} have the same address, {one.address}")
+
+
+def _warn_of_provider_ca(config: Config) -> None:
+    """A node reads it only when it asks the provider."""
+    if config.oauth_ca_file is not None:
+        from node.auth.oauth.provider_client import ProviderError, client_tls_context  # noqa: PLC0415 - few nodes need it
+
+        try:
+            client_tls_context(config.oauth_ca_file)
+        except ProviderError as error:
+            logger.warning("oauth_ca_file: %s, so the node cannot ask the provider", error)
+
+
+def _warn_if_not_writable(data: Path) -> None:
+    """It is no error, since the node may run as another user, or get its volume later."""
+    nearest = next(each for each in (data, *data.absolute().parents) if os.access(each, os.F_OK))
+    if not os.access(nearest, os.W_OK | os.X_OK):
+        logger.warning("data directory %s: a start fails unless its user may write to %s", data, nearest)
 
 
 def _check_listeners(config: Config) -> None:

@@ -153,12 +153,23 @@ def inspect_directory(config: Config) -> None:
     """Check whose the directory is, as `claim` does, but without a lock or a change. Raises StartupError."""
     try:
         _verify_identity(config.data, config)
+        if not any(name.startswith(("store", IDENTITY_FILE)) for name in os.listdir(config.data)):
+            refuse_unused_copy(config)
     except FileNotFoundError:
         pass  # a start makes it
     except PermissionError as error:  # the node may run as another user
         logger.warning("data directory %s is not checked: %s", config.data, describe(error))
     except OSError as error:
         raise StartupError(f"data directory {config.data}: {describe(error)}") from error
+
+
+def refuse_unused_copy(config: Config) -> None:
+    """For a node that has never been a member of a cluster. Raises StartupError."""
+    if not config.standby_of and (config.data / STANDBY_COPY).exists():
+        raise StartupError(
+            f"data directory {config.data} has the copy of a standby, and this node would start empty beside it: "
+            f"set standby_of again, and run `warren standby promote` to use the copy; or delete {STANDBY_COPY}"
+        )
 
 
 def write_pid(path: Path, *, is_needed: bool) -> None:

@@ -13,6 +13,7 @@ logger = logging.getLogger(__name__)
 
 ROSTER_FILE = "warren.roster.json"
 """Older releases tolerate unknown files only if their names begin with `warren.`."""
+NO_SECRET_TEXT = "this node has peers, but no cluster_secret: give it the one that they have"  # noqa: S105 - no secret
 
 
 class StoredRoster(NamedTuple):
@@ -35,6 +36,11 @@ def read_roster(directory: Path) -> StoredRoster | None:
     except (OSError, ValueError, TypeError, KeyError) as error:
         logger.warning("%s is damaged, and will be written again: %s", file, error)
         return None
+
+
+def has_stored_peers(directory: Path) -> bool:
+    stored = read_roster(directory)
+    return stored is not None and not stored.roster.is_one_node
 
 
 def write_roster(directory: Path, stored: StoredRoster) -> None:

@@ -1,16 +1,19 @@
 """`warren serve --check` finds what a start would refuse, and changes nothing."""
 
 import json
+import os
 import socket
 from pathlib import Path
 
 import pytest
 
-from cluster.roster import Formation
+from cluster.membership.placement import first_roster
+from cluster.roster import Formation, Profile
 from node.cli.main import main
 from node.config.settings import load
 from node.net.tls.ca import CertificateAuthority
-from node.storage.data_directory import claim
+from node.storage.data_directory import STANDBY_COPY, claim
+from node.storage.roster_file import NO_SECRET_TEXT, StoredRoster, write_roster
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 SECRET = 'cluster_secret = "0123456789abcdef"\n'
@@ -96,6 +99,39 @@ def test_it_works_beside_a_node_that_holds_port_and_data(capsys: pytest.CaptureF
         directory.close()
     assert code == 2
     assert "belongs to node 'n1'" in said
+
+
+def test_member_of_a_cluster_needs_its_secret(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("data").mkdir()
+    profiles = [Profile("n1"), Profile("n2")]
+    write_roster(Path("data"), StoredRoster("c1", 1, first_roster(profiles, shards=1, replicas=1)))
+    assert check(capsys, f'{SECRET}data = "data"') == (0, "")
+    assert check(capsys, 'data = "data"') == (2, f"warren: {NO_SECRET_TEXT}\n")
+
+
+def test_copy_of_a_standby_needs_its_primary(capsys: pytest.CaptureFixture[str]) -> None:
+    Path("data", STANDBY_COPY).mkdir(parents=True)
+    assert check(capsys, 'data = "data"\nstandby_of = "https://a:b@127.0.0.1:1"') == (0, "")
+    code, said = check(capsys, 'data = "data"')
+    assert code == 2
+    assert "set standby_of again" in said
+
+
+def test_unusable_ca_of_the_provider_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
+    tokens = 'oauth_resource_server_id = "a"\noauth_issuer = "https://127.0.0.1:1"\n'
+    code, said = check(capsys, f'{tokens}oauth_ca_file = "junk"')
+    assert code == 0
+    assert "oauth_ca_file: junk" in said
+
+
+def test_folder_that_this_user_cannot_write_to_is_a_warning(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    access = os.access  # root may write everywhere
+    monkeypatch.setattr(os, "access", lambda path, mode: not mode & os.W_OK and access(path, mode))
+    code, said = check(capsys, 'data = "certs/new/n1"')
+    assert code == 0
+    assert f"may write to {Path('certs').absolute()}" in said
 
 
 @pytest.mark.parametrize(

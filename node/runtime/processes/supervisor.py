@@ -25,7 +25,7 @@ from node.runtime.processes.directories import directory_of, empty_trash, is_mem
 from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.protocols import configured_ports
 from node.storage.data_directory import StartupError, claim
-from node.storage.roster_file import read_roster
+from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers, read_roster
 from node.storage.site_record import finish_leaving, is_leaving
 from node.system import logs
 from node.system.restart import forbid_restart, restart
@@ -82,9 +82,8 @@ def _with_secret(config: Config) -> Config:
     """The processes of a single node need a secret even if no other node is to join. They then talk over loopback."""
     if config.cluster_secret:
         return config
-    stored = read_roster(config.data)
-    if stored is not None and not stored.roster.is_one_node:
-        raise StartupError("this node has peers, but no cluster_secret: give it the one that they have")
+    if has_stored_peers(config.data):
+        raise StartupError(NO_SECRET_TEXT)
     logger.info("no node can join this one: for that, give all of them the same cluster_secret")
     update: dict[str, object] = {"cluster_secret": secrets.token_hex(32)}
     if config.cluster_certificate_file is None:  # it would not name that address
