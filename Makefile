@@ -41,7 +41,7 @@ $(STAMP): requirements.lock pyproject.toml $(shell find node cluster -name '*.py
 	$(PIP) install --quiet --no-deps --no-build-isolation --editable .
 	@touch $@
 
-PAGE_SOURCES := page/package.json page/package-lock.json $(shell find page/src -type f)
+PAGE_SOURCES := page/package.json page/package-lock.json page/licences.js $(shell find page/src -type f)
 PAGE_TOOLS := page/node_modules/.package-lock.json
 
 # A node works without its page. So whoever lacks npm gets a line here, and another one from the node in place of the page.
