@@ -13,7 +13,7 @@ from node.runtime.rabbitmq_compat.sign_on import REDIRECT_PATH
 CLIENT_SECRET = "only the nodes know this"
 
 
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 @needs_browser
 @needs_nginx
 def test_single_sign_on(tmp_path: Path) -> None:
@@ -36,7 +36,7 @@ def test_single_sign_on(tmp_path: Path) -> None:
         "default_user": "robot",
         "default_password": "robot",
     }
-    public = {"sso_client_id": "public", "sso_redirect_path": REDIRECT_PATH}
+    public = {"sso_client_id": "public", "sso_redirect_path": REDIRECT_PATH, "oauth_token_issuers": ["*"]}
     with (
         lock,
         Cluster(tmp_path / "three", 3, tokens | confidential) as three,

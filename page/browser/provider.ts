@@ -13,6 +13,8 @@ import Provider, { type ClientMetadata } from "oidc-provider";
 
 const { ISSUER = "", CERTIFICATE = "", KEY = "", CLIENT_SECRET = "" } = process.env;
 const RESOURCE = "urn:warren";
+/** A token is valid so much longer than the page is told. A short life then causes renewals, but no race with a busy machine. */
+const SLACK_S = 10;
 const USUAL = {
   audience: "rabbitmq",
   /** The claim `iss` of access tokens. */
@@ -60,7 +62,7 @@ function makeProvider(clients: ClientMetadata[]): Provider {
       customizers: {
         jwt: (_context, _token, jwt) => {
           const claims = { iss: behaviour.issuer, roles: behaviour.roles, preferred_username: String(jwt.payload.sub).replace("id-of-", "") };
-          Object.assign(jwt.payload, claims);
+          Object.assign(jwt.payload, claims, { exp: Number(jwt.payload.exp) + SLACK_S });
         },
       },
     },

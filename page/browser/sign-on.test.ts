@@ -2,7 +2,7 @@
  * Single sign-on against a real provider.
  *
  * BALANCED is the page under a prefix of nginx, before three nodes without passwords. Their client has a secret.
- * PAGE is a single node that also takes passwords. Its client is public, and has RabbitMQ's redirect URI.
+ * PAGE is a single node that also takes passwords. Its client is public, and has the settings that RabbitMQ's keys give.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -14,7 +14,7 @@ import { behaviour, resetBehaviour, startProvider } from "./provider";
 
 const { PAGE = "", BALANCED = "", ISSUER = "", CLIENT_SECRET = "" } = process.env;
 const SHORT_LIFE_S = 4;
-const TIMEOUT_MS = 30_000;
+const TIMEOUT_MS = 45_000;
 
 let provider: Provider;
 let stopProvider: () => void;
@@ -62,8 +62,8 @@ async function expectRefusal(text: RegExp): Promise<void> {
   assert.equal(new URL(page.url()).search, "");
 }
 
-async function awaitRenewals(count: number): Promise<void> {
-  for (let seen = 0; seen < count; seen++) await once(provider, "refresh_token.consumed", { signal: AbortSignal.timeout(TIMEOUT_MS) });
+async function nextRenewal(): Promise<void> {
+  await once(provider, "refresh_token.consumed", { signal: AbortSignal.timeout(TIMEOUT_MS) });
 }
 
 function storedLogin(tab = page): Promise<{ authorization: string; grant: { refreshToken: string } }> {
@@ -117,19 +117,24 @@ test("tabs share a login, renew it in turn, keep their streams, and outlive a no
   await userButton().waitFor();
   const tabs = [page, await context.newPage(), await context.newPage()];
   for (const tab of tabs.slice(1)) await tab.goto(`${BALANCED}#/queues`);
-  await awaitRenewals(3);
+  for (const tab of tabs) await userButton(tab).waitFor();
+  // Until the token with which the streams have begun has expired.
+  const { authorization } = await storedLogin();
+  while ((await context.request.get(`${BALANCED}api/whoami`, { headers: { authorization } })).ok()) await nextRenewal();
   await declareQueue("renewed");
   for (const tab of tabs) await tab.getByRole("link", { name: "renewed" }).waitFor();
   // A node that dies while it relays a renewal loses the new refresh token. So the kill comes between two renewals.
   behaviour.lifeS = 3600;
-  await awaitRenewals(1);
-  await page.waitForFunction("JSON.parse(sessionStorage.getItem('warren.login')).grant.renewsAt > Date.now() + 60_000");
+  // Not a string, which the page's content security policy would refuse from the second poll on.
+  const hasLongLife = () => JSON.parse(sessionStorage.getItem("warren.login")!).grant.renewsAt > Date.now() + 60_000;
+  for (const tab of tabs) await tab.waitForFunction(hasLongLife, null, { polling: 100 });
   await control("kill");
   await tabs.shift()!.close();
-  // The computer has slept for two hours.
-  await tabs[0]!.evaluate("{ const now = Date.now; Date.now = () => now() + (window.isAwake ? 0 : 7_200_000); }");
+  // The computer has slept for two hours. A stream that connects again may be the first to notice.
   await tabs[0]!.route("**/sso/token", async (route) => { await tabs[0]!.evaluate("window.isAwake = true"); await route.continue(); });
-  await Promise.all([awaitRenewals(1), tabs[0]!.goto(`${BALANCED}#/exchanges`)]);
+  const renewal = nextRenewal();
+  await tabs[0]!.evaluate("{ const now = Date.now; Date.now = () => now() + (window.isAwake ? 0 : 7_200_000); }");
+  await Promise.all([renewal, tabs[0]!.goto(`${BALANCED}#/exchanges`)]);
   await tabs[0]!.goto(`${BALANCED}#/queues`);
   await declareQueue("survived");
   for (const tab of tabs) await tab.getByRole("link", { name: "survived" }).waitFor();
