@@ -12,6 +12,9 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.returned import Place
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, count_of
 
+STEP_PLACES_MAX = 100
+"""One block can hold all picks, because a run has many messages."""
+
 
 def pick_ready(queue: Queue, ranks: Sequence[int]) -> Iterator[list[Place]]:
     """The places of the ready messages with these ascending ranks, in short steps, of which some are empty.
@@ -33,6 +36,9 @@ def _pick(parts: Sequence[bytes | list[Run]], descending_ranks: list[int]) -> It
             for run in packed.unpack(part) if isinstance(part, bytes) else part:
                 while descending_ranks and descending_ranks[-1] < passed + run[COUNT]:
                     places.append((run[LOG_INDEX], run[OFFSET], run[FIRST] + descending_ranks.pop() - passed))
+                    if len(places) == STEP_PLACES_MAX:
+                        yield places
+                        places = []
                 passed += run[COUNT]
         passed = end
         yield places

@@ -35,9 +35,12 @@ NAMES = {
 }  # fmt: skip
 QUEUES = {"readers": "log", "tracking": "log", "keys": "ordered"}
 """By the end of a path that needs a special one."""
-OTHERS = {"trace", "watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions"}
+OTHERS = {
+    "trace", "watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions",
+    "queues/{vhost}/{queue}/keys/sample",
+}  # fmt: skip
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once.
-It has no client of AMQP 1.0, and so no sessions. A trace needs a query."""
+It has no client of AMQP 1.0, and so no sessions. A trace and a sample need a query."""
 ANSWERS = (200, 404, 503)
 """Some checks fail here, and not all that has a path is there."""
 
@@ -61,7 +64,7 @@ def _paths() -> Iterator[str]:
         yield f"api/queues?page=1&{query}"
     yield from ("api/vhosts/%2F/topology?text=nowhere", "api/matches/%2F?pattern=9$&apply-to=queues")
     yield from ("api/queues?format=csv", "api/queues?format=csv&columns=name", "api/queues?format=json")
-    yield "api/trace?id=nowhere"
+    yield from ("api/trace?id=nowhere", "api/queues/%2F/ordered/keys/sample?by=routing-key")
     yield from ("status?queues=1000", "metrics", "metrics/per-object", "metrics/queues")
 
 
