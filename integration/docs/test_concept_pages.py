@@ -62,8 +62,10 @@ def test_example_runs(cluster: Cluster, page: Path) -> None:
 
 
 def test_no_page_silences_a_warning() -> None:
+    """Nor does one look a deprecated name up at run time. A wrapper may pass its attributes on."""
+    silencing = re.compile(r"warnings|getattr\((?!self\.)")
     pages = (DOCS.parent / "README.md", *DOCS.rglob("*.md"))
-    assert [page for page in pages if re.search("warnings|getattr", "".join(examples(page)))] == []
+    assert [page for page in pages if silencing.search("".join(examples(page)))] == []
 
 
 def test_no_example_silences_a_warning() -> None:
