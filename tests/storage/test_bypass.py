@@ -274,14 +274,17 @@ def _is_a_prefix(path: Path, turns: list[list[GroupWrite]], reported: int) -> bo
 
 
 def test_start_notices_that_the_file_has_lost_its_end(node: Harness) -> None:
-    """Many direct transactions may follow the last flush of the journal."""
+    """Many direct transactions may follow the last flush of the journal.
+
+    Mostly the end holds only entries. If LMDB has put a page of a table there, the start misses that page first.
+    """
     open_path(node)
     for _ in range(8):
         assert is_bypassed(node, next_write(node))
     node.crash()
     file = node.path / "data.mdb"
     os.truncate(file, file.stat().st_size - 2 * len(LARGE))
-    with pytest.raises(DamagedStore, match="bytes and had"):
+    with pytest.raises(DamagedStore, match=r"bytes and had|page \d+ is torn"):
         opened(node.path).close()
 
 
