@@ -19,6 +19,7 @@ from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
 from node.storage.errors import DamagedStore
 from node.storage.journal.journal import Journal
+from node.storage.lmdb.meta_table import JournalProgress
 from node.storage.log_store import LmdbStore
 from tests.storage.conftest import FIRST, MAP_BYTES, Harness, entries, entry
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
@@ -281,9 +282,11 @@ def test_start_notices_that_the_file_has_lost_its_end(node: Harness) -> None:
     open_path(node)
     for _ in range(8):
         assert is_bypassed(node, next_write(node))
+    recorded_bytes = JournalProgress.parse(node.environment.meta.require(b"journal")).file_bytes
     node.crash()
     file = node.path / "data.mdb"
     os.truncate(file, file.stat().st_size - 2 * len(LARGE))
+    assert file.stat().st_size < recorded_bytes
     with pytest.raises(DamagedStore, match=r"bytes and had|page \d+ is torn"):
         opened(node.path).close()
 
