@@ -1,4 +1,4 @@
-"""Where releases 0.3.0 and 0.4.0 disagree, 0.4.0 wins. docs/operations/upgrade.md names each case."""
+"""Where releases 0.3.0 and 0.4.0 disagree, 0.4.0 wins. docs/operations/upgrade-from-older.md names each case."""
 
 import csv
 import io
