@@ -16,6 +16,7 @@ from urllib.parse import quote, quote_plus
 
 import jwt
 
+from cluster.token_bucket import TokenBucket
 from node.auth.client_address import network_of
 from node.auth.fair_queue import FairQueue, weight_of
 from node.auth.oauth.provider_client import ProviderError, converse, discovery_url, fetch, request
@@ -73,7 +74,7 @@ class SignOn:
         )
         self._metadata: Json | None = None
         self._metadata_expiry_s = 0.0
-        self._next_request_s = 0.0
+        self._requests = TokenBucket(REQUESTS_PER_S_MAX, burst_ms=1000 // REQUESTS_PER_S_MAX)
         self._threads = ThreadPoolExecutor(REQUESTS_MAX, "sign-on")
         self._queue: FairQueue[Any] = FairQueue(
             running_max=REQUESTS_MAX, running_per_address_max=REQUESTS_PER_ADDRESS_MAX
@@ -206,9 +207,7 @@ class SignOn:
 
     def _take_turn(self, now_s: float) -> float:
         """The seconds until a request may begin."""
-        start_s = max(now_s, self._next_request_s)
-        self._next_request_s = start_s + 1 / REQUESTS_PER_S_MAX
-        return start_s - now_s
+        return self._requests.take(1, int(now_s * 1000)) / 1000
 
     def _quote(self, value: object) -> str:
         """A text of the provider as one short line. It may repeat what it was sent."""
