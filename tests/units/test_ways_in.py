@@ -132,7 +132,7 @@ def test_publish_rate_keeps_its_period(api: ApiDriver, given: str, stored: str) 
     other("POST", "definitions", api("GET", "definitions").json)
     for path in ("vhost-limits", "user-limits"):
         assert other("GET", path).json == api("GET", path).json
-    assert " per " in api("GET", f"meanings/max-publish-rate?value={stored}").json["meaning"]
+    assert " per " in api("GET", f"units/max-publish-rate?value={stored}").json["meaning"]
 
 
 def test_parameter_of_a_link_is_rewritten_and_no_other(api: ApiDriver) -> None:
@@ -174,7 +174,7 @@ def test_node_says_what_a_value_means(api: ApiDriver) -> None:
         "max-length?value=10": "",
         "nothing?value=1h": "",
     }
-    assert {path: api("GET", f"meanings/{path}").json["meaning"] for path in expected} == expected
+    assert {path: api("GET", f"units/{path}").json["meaning"] for path in expected} == expected
 
 
 def test_command_spells_out_beside_its_answer(capsys: pytest.CaptureFixture[str]) -> None:

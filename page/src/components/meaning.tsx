@@ -1,5 +1,5 @@
 /** What the node makes of a duration, a size or a rate, such as "= 10 months". */
-import { loadMeaning } from "../api/meanings";
+import { loadMeaning } from "../api/units";
 import { useLive } from "../hooks/live";
 
 /** A longer text is no quantity, and might not fit a URL. */

@@ -3,6 +3,6 @@ import { request } from "./client";
 
 /** In English words; empty if `text` is not valid for that argument, key of a policy, or limit. */
 export async function loadMeaning(name: string, text: string, signal: AbortSignal): Promise<string> {
-  const { meaning } = await request<{ meaning: string }>(["meanings", name], { query: { value: text }, signal });
+  const { meaning } = await request<{ meaning: string }>(["units", name], { query: { value: text }, signal });
   return meaning;
 }
