@@ -26,6 +26,8 @@ def measure(plan: Plan, log: Callable[[str], None]) -> Results:
     with Warren() as cluster:
         cluster.wait_until_settled()
         for row, load in LOADS.items():
+            if not plan.includes(row):
+                continue
             settings: Settings = {"seconds": plan.seconds, "warmup": plan.warmup, **load}
             contenders = {
                 name: partial(_one_round, cluster, settings | {"fair": fair}) for name, fair in QUEUES.items()

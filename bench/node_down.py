@@ -15,7 +15,7 @@ from bench.tables import Table, with_spread
 from bench.workload import Plan, Workload
 from bench.workloads import WORKLOADS
 
-LOADS = [each for each in WORKLOADS if each.name in ("trickle", "thirty250", "steady")]
+LOADS = {each.name: each for each in WORKLOADS if each.name in ("trickle", "thirty250", "steady")}
 WHOLE, DEGRADED = "3 nodes up", "1 node down"
 VICTIM = 2
 FIGURES = {"p50_ms": "p50, ms", "p99_ms": "p99, ms", "rate": "messages a second"}
@@ -23,18 +23,19 @@ FIGURES = {"p50_ms": "p50, ms", "p99_ms": "p99, ms", "rate": "messages a second"
 
 def measure(plan: Plan, log: Callable[[str], None]) -> Results:
     results: Results = {}
+    loads = [LOADS[name] for name in filter(plan.includes, LOADS)]
     with Warren() as whole, Warren() as degraded:
         clusters = {WHOLE: whole, DEGRADED: degraded}
         for cluster in clusters.values():
             cluster.wait_until_settled()
-            for load in LOADS:
+            for load in loads:
                 comparison.prepare(load, cluster)
         degraded.kill(VICTIM)
         _wait_for_leaders(degraded)
-        for load in LOADS:
+        for load in loads:
             rounds = {name: partial(_round, load, cluster, plan) for name, cluster in clusters.items()}
-            results[load.title] = comparison.in_turns(rounds, plan.rounds)
-            log(comparison.progress_line(load.name, results[load.title]))
+            results[load.name] = comparison.in_turns(rounds, plan.rounds)
+            log(comparison.progress_line(load.name, results[load.name]))
         if degraded.status(VICTIM) is not None:
             raise ClusterError("the killed node has come back")
     return results
@@ -58,11 +59,11 @@ def _round(load: Workload, cluster: Warren, plan: Plan) -> Figures:
 def table(results: Results) -> Table:
     return [["", WHOLE, DEGRADED, "ratio"]] + [
         [
-            f"{load}: {title}",
+            f"{LOADS[name].title}: {title}",
             with_spread(series[WHOLE], figure),
             with_spread(series[DEGRADED], figure),
             with_spread(comparison.ratios(series[DEGRADED], series[WHOLE], figure), "ratio"),
         ]
-        for load, series in results.items()
+        for name, series in results.items()
         for figure, title in FIGURES.items()
     ]

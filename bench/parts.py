@@ -23,6 +23,7 @@ from bench import (
     report,
     scaling,
     scrub,
+    standby,
     startup,
     streams,
 )
@@ -275,6 +276,13 @@ PARTS = {
     "cost": Part(2.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
         5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+    ),
+    "standby": Part(1.7, Plan(3, 6.0, 0.5), lambda run: standby.measure(run.plan, run.log), standby.table),
+    "sizing": Part(
+        5.0,
+        Plan(1, 0.0, 0.0, only=("empty", "topology", "wide-backlog", "sessions")),
+        lambda run: sizes.measure(run.plan, run.log, is_short=True),
+        sizes.table,
     ),
     "wide": Part(20.0, Plan(3, 2.0, 0.0), measure_wide, compared.table),
     "sizes": Part(30.0, Plan(1, 0.0, 0.0), lambda run: sizes.measure(run.plan, run.log), sizes.table),

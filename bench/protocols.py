@@ -26,6 +26,8 @@ FAULTS = {"nacked": "refused", "disorder": "repeated or out of order", "strays":
 def measure(clusters: Sequence[Warren | RabbitMq], plan: Plan, log: Callable[[str], None]) -> Results:
     results: Results = {}
     for number, (title, load) in enumerate(LOADS.items()):
+        if not plan.includes(title):
+            continue
         settings: Settings = {
             **load,
             "name": f"bench-protocol{number}",

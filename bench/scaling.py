@@ -149,7 +149,10 @@ def _in_each_layout(
             count,
         )
         for layout, count in (("own", plan.rounds), ("random", min(plan.rounds, ARRIVED_ROUNDS_MAX)))
+        if plan.includes(layout)
     }
+    if not plan.includes("stayed"):
+        return results
     with contextlib.ExitStack() as stack:
         # They keep their connections: a new one may get another process of its node.
         sessions: dict[str, Run] = {
@@ -280,7 +283,7 @@ def capacity_table(results: Results) -> Table:
 
 def _compared(results: Results, **titles: str) -> Table:
     """For each layout, a row for each figure: of the smaller cluster, of the larger one, and their ratio."""
-    table = [["", *results["own"], "ratio"]]
+    table = [["", *next(iter(results.values())), "ratio"]]
     for layout in [layout for layout in LAYOUTS if layout in results]:
         few, many = results[layout].values()
         for row, (figure, title) in enumerate(titles.items()):

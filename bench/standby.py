@@ -2,6 +2,8 @@
 
 The rates are those of two clusters of three in turns. One has a standby on the same machine. For a backlog, one
 node holds messages of 1 KiB that do not compress, and a standby of three nodes follows it and is promoted.
+
+The part `standby` is the short form, which docs/performance.md shows.
 """
 
 import contextlib
@@ -9,14 +11,16 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from typing import Any
 
 import pika
 
 from bench import comparison, generator, report, tables
 from bench.clusters import READY_S_MAX, WARREN, ClusterError, Warren, cpu_s, private_bytes
-from bench.generator import Settings
+from bench.comparison import Results, Series
+from bench.generator import Figures, Settings
 from bench.growth import MIB, Row, fill, set_up
 from bench.workload import Plan, Workload
 from bench.workloads import ONE_QUEUE, OWN_KEYS, THIRTY
@@ -34,6 +38,11 @@ CHANGED_MESSAGES = 1000
 ROUNDS = 3
 COPY_S_MAX = 900
 POLL_S = 0.05
+ALONE = "without a standby"
+RATE, COPY = "standby-rate", "standby-copy"
+"""The rows of the part."""
+COPIED_MESSAGES = 1_000_000
+QUICK_DIVISOR = 50
 
 
 class Standby(Warren):
@@ -74,40 +83,85 @@ def main() -> None:
             print(f"{row.figure:10.2f}  {row.title}", flush=True)
 
 
+def measure(plan: Plan, log: Callable[[str], None]) -> Results:
+    """One queue at full speed, and one copy of 1 GB."""
+    results: Results = {}
+    if plan.includes(RATE):
+        (line,) = _compare([load for load in LOADS if load.name == "keys"], plan, log)
+        results[RATE] = line.brokers
+    if plan.includes(COPY):
+        count = COPIED_MESSAGES // QUICK_DIVISOR if plan.quick else COPIED_MESSAGES
+        results[COPY] = comparison.in_turns({WARREN: partial(_copy_and_promote, count)}, 1)
+    return results
+
+
+def table(results: Results) -> tables.Table:
+    copy = results.get(COPY, {}).get(WARREN, Series())
+    rates = results.get(RATE, {})
+    return [
+        ["", "median"],
+        *[[f"messages a second, {name}", tables.with_spread(each, "rate")] for name, each in rates.items()],
+        ["first copy, s", tables.with_spread(copy, "copy_s")],
+        ["from `warren standby promote` to the first confirm, s", tables.with_spread(copy, "promote_s")],
+    ]
+
+
 def measure_rates() -> tables.Table:
+    return report.ratio_table(_compare(LOADS, PLAN, print))
+
+
+def _compare(loads: Sequence[Workload], plan: Plan, log: Callable[[str], None]) -> list[report.Line]:
     with Warren() as followed, Warren() as alone, Standby(followed, nodes=1) as standby:
-        alone.name = "without a standby"
+        alone.name = ALONE
         for cluster in (followed, alone):
             cluster.wait_until_settled()
         lines = []
-        for load in LOADS:
+        for load in loads:
             before = standby.catch_up()
-            series = comparison.compare([load], [followed, alone], None, PLAN, print)[load.name]
+            series = comparison.compare([load], [followed, alone], None, plan, log)[load.name]
             after = standby.following()
             rounds, errors = (after[count] - before[count] for count in ("rounds", "errors"))
-            print(f"the standby has made {rounds} rounds, and {errors} have failed")
+            log(f"the standby has made {rounds} rounds, and {errors} have failed")
             if error := series[WARREN].error or series[alone.name].error:
                 raise ClusterError(error)
             figures = ("p50_ms", "p99_ms", "core_percent") if "rate" in load.settings else ("rate",)
             lines.append(report.Line(load.title, series, figures))
-    return report.ratio_table(lines)
+    return lines
 
 
 def measure_backlog(count: int) -> Iterator[Row]:
+    with _copied(count) as (primary, standby, first):
+        yield Row("first copy, with the start of the standby, s", first["copy_s"])
+        yield Row("first copy, MiB", first["copy_mib"])
+        yield from _measure_changes(primary, standby)
+        yield Row("private memory of the node with the copy, MiB", private_bytes(standby.pid(0)) / MIB)
+        yield Row("from `warren standby promote` to the first confirm, s", _promote(standby))
+        _check_backlog(standby, count + ROUNDS * CHANGED_MESSAGES)
+
+
+def _copy_and_promote(count: int) -> Figures:
+    with _copied(count) as (_, standby, first):
+        promote_s = _promote(standby)
+        _check_backlog(standby, count)
+    return first | {"promote_s": promote_s}
+
+
+@contextlib.contextmanager
+def _copied(count: int) -> Iterator[tuple[Warren, Standby, Figures]]:
+    """A primary with so many messages, a standby that has them too, and the figures of that first copy."""
     with Warren(1) as primary:
         set_up(primary, "backlog", **BACKLOG)
         fill(primary, "backlog", count, **BACKLOG)
         started = time.monotonic()
         with Standby(primary, nodes=3) as standby:
-            first = standby.catch_up()
-            yield Row("first copy, with the start of the standby, s", time.monotonic() - started)
-            yield Row("first copy, MiB", first["received_bytes"] / MIB)
-            yield from _measure_changes(primary, standby)
-            yield Row("private memory of the node with the copy, MiB", private_bytes(standby.pid(0)) / MIB)
-            yield Row("from `warren standby promote` to the first confirm, s", _promote(standby))
-            held = sum(queue["ready"] for queue in _queues(standby) if queue["name"].startswith("backlog"))
-            if held != count + ROUNDS * CHANGED_MESSAGES:
-                raise ClusterError(f"the promoted standby has {held:,} messages")
+            received_mib = standby.catch_up()["received_bytes"] / MIB
+            yield primary, standby, {"copy_s": time.monotonic() - started, "copy_mib": received_mib}
+
+
+def _check_backlog(standby: Standby, count: int) -> None:
+    held = sum(queue["ready"] for queue in _queues(standby) if queue["name"].startswith("backlog"))
+    if held != count:
+        raise ClusterError(f"the promoted standby has {held:,} of {count:,} messages")
 
 
 def _measure_changes(primary: Warren, standby: Standby) -> Iterator[Row]:

@@ -67,9 +67,11 @@ def measure(clusters: Sequence[Cluster], plan: Plan, log: Callable[[str], None])
 
 
 def measure_ports(clusters: Sequence[Warren | RabbitMq], plan: Plan, log: Callable[[str], None]) -> Results:
-    """The stream port of each cluster, and AMQP 0-9-1 on the first, which is Warren."""
+    """The stream port of each cluster. Unless the plan chooses rows, also AMQP 0-9-1 on the first, which is Warren."""
     contenders = {each.name: on_stream_port(each) for each in clusters}
-    return _compare(contenders | {OVER_AMQP: over_amqp(clusters[0], AMQP_CLIENTS)}, PORT_MESSAGES, plan, log)
+    if not plan.only:
+        contenders[OVER_AMQP] = over_amqp(clusters[0], AMQP_CLIENTS)
+    return _compare(contenders, PORT_MESSAGES, plan, log)
 
 
 def _compare(
@@ -77,6 +79,8 @@ def _compare(
 ) -> Results:
     results: Results = {}
     for title, messages in loads.items():
+        if not any(plan.includes(f"{phase}, {title}") for phase in (*PHASES, SHARED_PHASE)):
+            continue
         rounds = {name: partial(write_and_replay, each, messages, plan) for name, each in contenders.items()}
         both = in_turns(rounds, plan.rounds)
         on_port = {name: series for name, series in both.items() if contenders[name].is_on_stream_port}
@@ -114,6 +118,7 @@ def write_and_replay(contender: Contender, messages: Settings, plan: Plan) -> Fi
         figures = _figures("writing", [written]) | disk | _figures("replaying", replays(settings))
         if contender.is_on_stream_port:
             figures |= _figures(SHARED_PHASE, replays(settings | {"consumers": SHARED_READERS}))
+        if contender.is_on_stream_port and not plan.only:
             # Last, so that what the nodes do after a write does not count.
             before = list(map(_processor_s, cluster.pids()))
             replays(settings)

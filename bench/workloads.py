@@ -143,6 +143,12 @@ WORKLOADS: tuple[Workload, ...] = (
         {"exchange": "fanout", "queues": 100, "consumers": 100, "size": 256},
     ),
     Workload(
+        "fanout20",
+        "the same fanout, 20 in flight",
+        # With more, RabbitMQ's consumers are still busy when the next round begins.
+        {"exchange": "fanout", "queues": 100, "consumers": 100, "size": 256, "window": 20},
+    ),
+    Workload(
         "topic",
         "topic exchange with 10,000 bindings, 256 B",
         {"exchange": "topic", "queues": 10, "consumers": 10, "bindings": 10_000, "size": 256},

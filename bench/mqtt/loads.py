@@ -82,8 +82,13 @@ KEPT = tuple(
         (30, 100, "30 kept sessions, each with a publisher: the same"),
     )
 )
+KEPT_FANOUT = Load(
+    "mqtt-kept-fan",
+    {"rate": "one publisher to 100 kept sessions: deliveries a second"},
+    {"qos": 1, "kept": 1, "consumers": 100, "window": 20},
+)
 FLEET = "mqtt-fleet"
 REPLAY = "mqtt-replay"
-LOADS_BY_NODES = {1: (*TELEMETRY, PAIRS, *CLEAN), 3: (KEPT_TELEMETRY, *KEPT)}
+LOADS_BY_NODES = {1: (*TELEMETRY, PAIRS, *CLEAN), 3: (KEPT_TELEMETRY, *KEPT, KEPT_FANOUT)}
 LOADS = tuple(load for loads in LOADS_BY_NODES.values() for load in loads)
 NAMES = (*(load.name for load in LOADS), FLEET, REPLAY)

@@ -1,4 +1,7 @@
-"""The part `sizes`: the sizes of docs/operations/sizing.md, on three nodes of 1 GiB, through a kill and restarts."""
+"""The part `sizes`: the sizes of docs/operations/sizing.md, on three nodes of 1 GiB, through a kill and restarts.
+
+The part `sizing` is its short form, which that page shows. It ends when the killed node is back.
+"""
 
 import contextlib
 import json
@@ -12,7 +15,7 @@ from typing import NamedTuple
 import pika
 from pika import spec
 
-from bench.clusters import NODES, WARREN
+from bench.clusters import NODES, WARREN, YOUNG_S
 from bench.comparison import Results, Series, recording_errors
 from bench.generator import Figures, LoadError
 from bench.growth import MIB
@@ -36,8 +39,10 @@ VICTIM = NODES - 1
 class Trial:
     """The figures of one size. Those of earlier steps stay if a later one fails."""
 
-    def __init__(self, servers: Servers, figures: Figures, log: Callable[[str], None]) -> None:
-        self.servers, self.figures, self._log = servers, figures, log
+    def __init__(
+        self, servers: Servers, figures: Figures, log: Callable[[str], None], *, is_short: bool = False
+    ) -> None:
+        self.servers, self.figures, self._log, self.is_short = servers, figures, log, is_short
         self.probe_s = 0.05
 
     @contextlib.contextmanager
@@ -57,6 +62,11 @@ class Trial:
 
     def note_memory(self, when: str) -> None:
         self.note(f"memory {when}, MiB", self.servers.memory_bytes() / MIB)
+
+
+def empty(trial: Trial, _: int) -> None:
+    time.sleep(YOUNG_S)
+    _through_restarts(trial, loads.FANOUT, "")
 
 
 def sessions(trial: Trial, count: int, *, has_tls: bool = False, cores: float = 0) -> None:
@@ -81,9 +91,11 @@ def sessions(trial: Trial, count: int, *, has_tls: bool = False, cores: float = 
         with trial.step("a message to all"):
             fleet.reach_all(servers.mqtt_hosts[0])
         trial.note_memory("when full")
-        closed = _through_kills(trial, fleet)
-        with trial.step("those that were away fetch their messages"):
-            fleet.visit(away, loads.RECONNECT_WINDOW)
+        closed = _through_failover(trial, fleet)
+        if not trial.is_short:
+            closed += _through_kill_of_all(trial, fleet)
+            with trial.step("those that were away fetch their messages"):
+                fleet.visit(away, loads.RECONNECT_WINDOW)
         trial.note_memory("at the end")
         trial.note("deliveries", fleet.count(Count.RECEIVED))
         trial.note("failed logins", fleet.count(Count.FAILED_LOGINS))
@@ -93,8 +105,8 @@ def sessions(trial: Trial, count: int, *, has_tls: bool = False, cores: float = 
             raise LoadError(f"living nodes have closed {by_living:,} devices")
 
 
-def _through_kills(trial: Trial, fleet: Fleet) -> int:
-    """Each kill comes right after the PUBACK of a message to all. Returns how many connections the kills ended."""
+def _through_failover(trial: Trial, fleet: Fleet) -> int:
+    """The kill comes right after the PUBACK of a message to all. Returns how many connections it ended."""
     servers, host = trial.servers, trial.servers.mqtt_hosts[0]
     fleet.publish(host)
     before = fleet.count(Count.CLOSED + VICTIM)
@@ -107,6 +119,12 @@ def _through_kills(trial: Trial, fleet: Fleet) -> int:
     trial.note("closed by a living node until the failover has ended", _closed(fleet) - closed)
     with trial.step("start of the killed node"):
         servers.launch([VICTIM])
+    return closed
+
+
+def _through_kill_of_all(trial: Trial, fleet: Fleet) -> int:
+    """Like `_through_failover`."""
+    servers, host = trial.servers, trial.servers.mqtt_hosts[0]
     fleet.publish(host)
     fleet.wait_until_online()
     servers.end(servers.nodes)
@@ -116,7 +134,7 @@ def _through_kills(trial: Trial, fleet: Fleet) -> int:
     with trial.step("all devices return"):
         fleet.wait_until_online()
         fleet.reach_all(host, 0)
-    return closed + len(fleet.online)
+    return len(fleet.online)
 
 
 def _closed(fleet: Fleet) -> int:
@@ -166,6 +184,8 @@ def _through_restarts(trial: Trial, exchange: str, key: str) -> None:
         wait_for("shards without a leader", partial(_leaderless, servers), 0, pause_s=0.1)
     with trial.step("start of the killed node"):
         servers.launch([VICTIM])
+    if trial.is_short:
+        return
     with trial.step("rolling restart"):
         for node in servers.nodes:
             servers.end([node], signal.SIGTERM)
@@ -193,6 +213,7 @@ class Case(NamedTuple):
 
 
 CASES = {
+    "empty": Case(empty, 0),
     "sessions": Case(sessions, 100_000),
     "slow-nodes": Case(partial(sessions, has_tls=True, cores=0.1), 10_000),
     "topology": Case(topology, 100_000),
@@ -200,7 +221,10 @@ CASES = {
 }
 
 
-def measure(plan: Plan, log: Callable[[str], None], cases: dict[str, Case] = CASES) -> Results:
+def measure(
+    plan: Plan, log: Callable[[str], None], cases: dict[str, Case] = CASES, *, is_short: bool = False
+) -> Results:
+    """In the short form, the limit of memory is only the nodes' setting, and no control group enforces it."""
     results: Results = {}
     for name in filter(plan.includes, cases):
         run, count, nodes, settings = cases[name]
@@ -209,11 +233,14 @@ def measure(plan: Plan, log: Callable[[str], None], cases: dict[str, Case] = CAS
             size = count // QUICK_DIVISOR if plan.quick else count
             log(f"{name}, {size:,}")
             series.runs.append({"size": size})
+            settings = {"memory_bytes_max": str(MEMORY_BYTES), **(settings or {})}
             with (
                 recording_errors(series),
-                Servers(memory_bytes=MEMORY_BYTES, nodes=nodes, settings=settings) as servers,
+                Servers(
+                    memory_bytes=0 if is_short else MEMORY_BYTES, nodes=nodes, settings=settings
+                ) as servers,
             ):
-                run(Trial(servers, series.runs[-1], log), size)
+                run(Trial(servers, series.runs[-1], log, is_short=is_short), size)
     return results
 
 
