@@ -32,6 +32,7 @@ _PER_ATTEMPT_HEADERS: Final = frozenset(
     (
         *PER_DELIVERY_HEADERS,
         ORIGINAL.decode(),
+        "x-stream-offset",
         *("x-shovelled", "x-opt-shovelled-by", "x-opt-shovel-type", "x-opt-shovel-name"),
         *("traceparent", "tracestate", "x-opt-traceparent"),
         *("spring_listener_return_correlation", "spring_returned_message_correlation"),
@@ -88,7 +89,7 @@ def is_copy(headers: Table) -> bool:
 
 
 def stamp_as_copy(headers: Table, passage: int) -> None:
-    """For a link that knows that a message comes round again, although its source may have added no new stamp.
+    """For a message that may come round again without a new stamp: a dead letter, or one that a link has met before.
 
     `passage` tells this round from earlier ones, and is the same for each delivery of the message in this round.
     """

@@ -4,6 +4,7 @@ Consumers, frameworks and links publish what they have received, with all its he
 so the rules hold in every protocol. docs/reference/message-headers.md shows this table to users.
 """
 
+import re
 from enum import Enum
 from typing import Final
 
@@ -64,6 +65,8 @@ PER_DELIVERY_HEADERS: Final = (
 """A broker or a link sets these anew for each delivery, so they can differ between two deliveries of one message."""
 
 ORIGINAL_CC: Final = b"x-original-cc"
+SHOVEL_QUEUE_NAME: Final = re.compile(r"shovel\..*\.[0-9a-f]{16}")
+"""Of the queue through which a shovel reads an exchange. Only the name tells it: the queue has no argument for that."""
 
 
 def without_routes(header: bytes) -> bytes:

@@ -22,7 +22,8 @@ def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: 
         _add_origin_to_hop(path, headers.pop(ORIGIN_HEADER))
     if not may_forward(path, own, upstream.hops_max):
         return False
-    if "x-death" in headers and not is_copy(headers):  # a dead letter is no resend of its message
+    # A dead letter is no resend of its message, but RabbitMQ and release 1.1 give it no stamp.
+    if "x-death" in headers and not is_copy(headers):
         stamp_as_copy(headers, 0)
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
     message.header = encode_header(len(message.body), properties)

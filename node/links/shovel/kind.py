@@ -1,6 +1,7 @@
 """Builds the link of a shovel: its ends, what they declare, and RabbitMQ's headers.
 
-A source exchange is tapped by a durable queue, so nothing is lost while the shovel is paused or changes its owner.
+A source exchange is tapped by a durable queue, so nothing is lost while the shovel is paused or changes its owner. Its
+name must match `SHOVEL_QUEUE_NAME`, so that its messages get no new stamp.
 """
 
 from collections.abc import Callable, Iterator

@@ -32,6 +32,7 @@ from node.message.channel_events import (
 from node.message.content_header import DEDUP_ID_HEADER
 from node.message.identity import PLACE_BYTES, with_stamps
 from node.message.published_run import PublishedRun
+from node.message.republish import SHOVEL_QUEUE_NAME
 from node.session.access.access_control import consume_error
 from node.session.access.readers import ReadPermission
 from node.session.access.remote_checks import decided, is_decided
@@ -617,8 +618,8 @@ def places_of(session: ClientSession, holder: Holder, slices: Iterable[Slice]) -
     A number for each message, which no other message has in any cluster. Empty: they get no stamps.
     """
     queue = session.node.metadata.topology.queue(session.vhost, holder.queue)
-    if holder.options.link and queue is not None and PURPOSE_ARGUMENT in queue.arguments:
-        return []  # a federated exchange carries the publish itself on, perhaps by several paths
+    if queue is not None and _carries_publish_on(holder, queue):
+        return []
     is_stream = queue is None or queue.type == "stream"
     places: list[int] = []
     for piece in slices:
@@ -637,3 +638,15 @@ def places_of(session: ClientSession, holder: Holder, slices: Iterable[Slice]) -
         first = int.from_bytes(seed) + piece.first_record
         places += range(first, first + piece.count)
     return places
+
+
+def _carries_publish_on(holder: Holder, queue: QueueRecord) -> bool:
+    """Whether it is a link that reads an exchange through this queue, as a federated exchange or a shovel does.
+
+    Such a link extends the route of a publish. Without a new stamp, a message that reaches a queue by several paths is
+    stored once, and a ring of links comes to rest. A dead letter has got its own stamp on its way to the exchange.
+    """
+    if holder.options.link and PURPOSE_ARGUMENT in queue.arguments:
+        return True
+    may_be_link = bool(holder.options.link) or queue.type == "stream"  # a reader of a stream names no link
+    return may_be_link and SHOVEL_QUEUE_NAME.fullmatch(queue.name) is not None

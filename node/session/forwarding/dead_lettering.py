@@ -31,6 +31,7 @@ from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADE
 from node.broker.version import Capability
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
+from node.message.identity import stamp_as_copy
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
@@ -415,6 +416,8 @@ class DeadLetterForwarder:
             has_key=own_key is not None,
         )
         (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
+        # A link that reads the exchange adds no stamp, and its destination may remember the message that has died.
+        stamp_as_copy(properties.headers or {}, dead_letter.ts // 1000)
         if own_key is not None and exchange == TOPIC_EXCHANGE:
             _drop_unchecked_topic(properties.headers or {}, own_key)
         view = DecodedMessage(properties, node.random_bytes)

@@ -1,0 +1,104 @@
+"""A shovel that reads an exchange carries a publish on: its x-dedup-id ends a ring, and costs no other message."""
+
+import pytest
+
+from node.broker.metadata.records import LinkAction
+from node.protocols.amqp091.wire import methods
+from tests.links.managed import Site
+
+THERE = "amqp://guest:guest@there"
+ID = {"x-dedup-id": "1"}
+
+
+@pytest.fixture
+def site():
+    return Site()
+
+
+def exchange(broker, name, *queues):
+    """A fanout exchange with these queues."""
+    client = broker.client()
+    client.call(methods.ExchangeDeclare(0, name, "fanout", durable=True), methods.ExchangeDeclareOk)
+    for queue in queues:
+        broker.queue(queue)
+        client.call(methods.QueueBind(0, queue, name), methods.QueueBindOk)
+    return client
+
+
+def shovel(site, name, source, **keys):
+    site.shovel(name, **({"src_queue": None, "src_exchange": source, "dest_queue": None} | keys))
+
+
+@pytest.mark.parametrize(
+    ("is_remote", "keys"),
+    [
+        (False, {}),
+        (True, {"dest_add_forward_headers": True, "dest_add_timestamp_header": True}),
+        (False, {"src_queue_args": {"x-queue-type": "stream"}}),
+    ],
+)
+def test_a_ring_stores_a_message_and_its_retry_once_each(site, is_remote, keys):
+    other, uri = (site.there, THERE) if is_remote else (site.here, "amqp://")
+    client = exchange(site.here, "a", "at-a")
+    exchange(other, "b", "at-b")
+    # The count ends a ring that would never rest.
+    shovel(site, "out", "a", dest_uri=uri, dest_exchange="b", src_delete_after=20, **keys)
+    shovel(site, "back", "b", src_uri=uri, dest_exchange="a", **keys)
+    client.publish("", b"job", exchange="a", headers=ID)
+    site.wait(2)
+    assert other.bodies("at-b") == [b"job"]
+    (got,) = site.here.take("at-a")
+    for _ in range(2):
+        client.publish("", b"job", exchange="a", properties=got.properties)
+    site.wait(2)
+    assert other.bodies("at-b") == [b"job"]
+    assert (
+        1 <= len(site.here.take("at-a")) <= 2
+    )  # it comes back from the exchange b, which is a part of its id
+
+
+def test_two_shovels_and_a_binding_store_a_message_once(site):
+    client = exchange(site.here, "a", "out")
+    for name in ("first", "second"):
+        shovel(site, name, "a", dest_queue="out")
+    for body in (b"1", b"2", b"1"):
+        client.publish("", body, exchange="a", headers={"x-dedup-id": body})
+    site.wait(2)
+    assert [row["forwarded"] for row in site.manager.rows()] == [2, 2]
+    assert site.here.bodies("out") == [b"1", b"2"]
+
+
+def test_each_retry_comes_back_to_the_queue_of_its_original(site):
+    client = exchange(site.here, "retries")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    shovel(site, "s", "retries", dest_queue="jobs")
+    for _ in range(3):
+        (got,) = site.here.take("jobs")
+        client.publish("", b"job", exchange="retries", properties=got.properties)
+        site.wait(1)
+    assert site.here.bodies("jobs") == [b"job"]
+
+
+def test_each_dead_letter_comes_back_to_its_queue_also_within_one_second(site):
+    exchange(site.here, "failed")
+    client = site.here.queue("jobs", dead_letter_exchange="failed")
+    shovel(site, "s", "failed", dest_queue="jobs")
+    client.publish("jobs", b"job", headers=ID)
+    deaths = []
+    for _ in range(6):
+        client.send(1, methods.BasicGet(queue="jobs"))
+        (got,) = client.take()
+        assert got.body == b"job"
+        deaths.append(repr(got.properties.headers.get("x-death")))
+        client.send(1, methods.BasicReject(got.method.delivery_tag, requeue=False))
+        site.wait(0.25)
+    assert len(set(deaths)) < len(deaths), "only the stamp tells some of them apart"
+
+
+def test_a_client_that_empties_the_queue_of_a_shovel_gets_stamps(site):
+    client = exchange(site.here, "a")
+    shovel(site, "s", "a", dest_exchange="missing")
+    site.control(LinkAction.PAUSE)
+    (name,) = [queue.name for queue in site.metadata.topology.queues("/")]
+    client.publish("", b"job", exchange="a", headers=ID)
+    assert "x-dedup-stamp" in site.here.take(name)[0].properties.headers
