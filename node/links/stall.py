@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.broker.version import NEWEST
 from node.links.ends import Message
+from node.session.flow_control.charges import SAVED_LINK_MESSAGE, SMALL_BYTES_MAX
 
 if TYPE_CHECKING:  # commands import link.py, and must not load the broker
     from node.links.spec import LinkStart
@@ -51,6 +52,7 @@ class StallRecord:
         # Under other settings or another release, the link may read or rewrite the message differently.
         self._settings = [start.revision, start.context.message_bytes_max, int(NEWEST)]
         self._random_bytes = start.context.random_bytes
+        self._memory = start.node.frontend.context.memory
         self.stall = self._decode(start.progress.checkpoint)
         self.checkpoint = ""
 
@@ -60,7 +62,7 @@ class StallRecord:
 
     def _encode(self, stall: Stall) -> str:
         fields: dict[str, object] = {"stall": self._settings}
-        if (probe := stall.probe) is not None and probe.size_bytes <= PROBE_BYTES_MAX:
+        if (probe := stall.probe) is not None and self._try_charge(probe.size_bytes):
             parts = (probe.exchange, probe.routing_key, probe.header, probe.body)
             fields |= {
                 "probe": [b64encode(part).decode() for part in parts],
@@ -71,6 +73,15 @@ class StallRecord:
                 "length": stall.length,
             }
         return json.dumps(fields)
+
+    def _try_charge(self, size_bytes: int) -> bool:
+        """Whether a probe may be saved. A large one needs room on all nodes, because many links may stall at once."""
+        if size_bytes <= SMALL_BYTES_MAX:
+            return True
+        if size_bytes > min(PROBE_BYTES_MAX, self._memory.available(SAVED_LINK_MESSAGE)):
+            return False
+        self._memory.spend(SAVED_LINK_MESSAGE.times(size_bytes))
+        return True
 
     def _decode(self, checkpoint: str) -> Stall | None:
         """The probe gets a new identity. Were it dropped as a resend, its twin at the source would be lost for it."""

@@ -9,6 +9,7 @@ from node.broker.metadata.records import LinkAction
 from node.links.amqp.source import AmqpSource
 from node.links.stall import PROBE_BYTES_MAX
 from node.protocols.amqp091.wire import methods
+from node.session.flow_control.memory_guard import Room
 from tests.links.managed import NAMES, Site, numbered
 
 URI = "amqp://guest:guest@there"
@@ -131,6 +132,19 @@ def test_large_message_is_not_saved_and_is_taken_again_alone(site):
     pause(site)
     assert site.there.counts("in")[:2] == (1, 1)
     assert len(site.metadata.links.progress(NAMES, "shovel s").checkpoint) < 100
+
+
+@pytest.mark.parametrize(
+    ("size_bytes", "free_bytes", "is_saved"),
+    [(60_000, 1 << 30, True), (60_000, 2 << 20, False), (100, 2 << 20, True)],
+)
+def test_only_a_small_message_is_saved_without_spare_memory(site, size_bytes, free_bytes, is_saved):
+    bodies = [bytes(size_bytes), b"behind"]
+    blocked(site, bodies)
+    site.here.core.frontend.set_headroom(Room(free_bytes, 1 << 20), [])
+    pause(site)
+    assert ("probe" in site.metadata.links.progress(NAMES, "shovel s").checkpoint) == is_saved
+    assert unblock(site) == bodies
 
 
 def test_pauses_do_not_count_at_a_warren():

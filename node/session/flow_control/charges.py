@@ -93,6 +93,8 @@ ASSIGNED_RUN: Final = Charge("assigned run", AlarmPolicy.ELASTIC, 1 << 10)
 LINK: Final = Charge("running link", AlarmPolicy.ELASTIC, 64 << 10, is_shared=False)
 LINK_MESSAGES: Final = Charge("message of a link", AlarmPolicy.ELASTIC, COPIES, is_shared=False)
 """One byte of the messages that links hold beyond their budget."""
+SAVED_LINK_MESSAGE: Final = Charge(LINK_MESSAGES.what, AlarmPolicy.ELASTIC, 2 * COPIES)
+"""One byte of a large message that a blocked link saves in the metadata, as base64."""
 FANOUT: Final = Charge("message to so many queues", AlarmPolicy.PACED, 0)
 """What messages take in the queues of a costly plan: `RoutePlan.cost_bytes`."""
 JOB_BYTE: Final = Charge("work on a backlog", AlarmPolicy.BACKGROUND, 1)
