@@ -24,9 +24,11 @@ REPORT_MS = 1_000
 
 
 def can_read_locally(node: NodeInterface, record: QueueRecord) -> bool:
+    """The stream may move to any shard. Once the metadata has the version, no shard waits for a node to take it."""
     return (
         record.group not in node.relayed
         and node.has_version(record.group, Capability.LOCAL_READERS)
+        and node.metadata.version >= Capability.LOCAL_READERS
         and has_ample_retention(record.settings)
     )
 
@@ -60,7 +62,11 @@ class LocalReader(ChunkReader):
             return False
         found = self._look_up(SLICES_PER_READ_MAX if self._is_filtered else min(credit, SLICES_PER_READ_MAX))
         if found is None:
-            self.report()
+            self._session.context.timers.drop(self)
+            if (
+                self._next_id > 1
+            ):  # also if it has reported that: the shard may have had an older version then
+                self.on_timer(0)
             self.resize(self.window)
             return False
         return self._send(found)
