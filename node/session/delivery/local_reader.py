@@ -62,11 +62,7 @@ class LocalReader(ChunkReader):
             return False
         found = self._look_up(SLICES_PER_READ_MAX if self._is_filtered else min(credit, SLICES_PER_READ_MAX))
         if found is None:
-            self._session.context.timers.drop(self)
-            if (
-                self._next_id > 1
-            ):  # also if it has reported that: the shard may have had an older version then
-                self.on_timer(0)
+            self.report(is_forced=self._next_id > 1)  # a shard of an older version ignores reports
             self.resize(self.window)
             return False
         return self._send(found)
@@ -103,9 +99,9 @@ class LocalReader(ChunkReader):
     def on_timer(self, _now_ms: int) -> None:
         self._consumers.ack_batcher.add(self.group, self.id, 1, self._next_id - 1)
 
-    def report(self) -> None:
+    def report(self, *, is_forced: bool = False) -> None:
         """Tell the group its position with the next batch of acks, unless the group knows it."""
-        if self.timer_due_ms != NEVER_MS:
+        if is_forced or self.timer_due_ms != NEVER_MS:
             self._session.context.timers.drop(self)
             self.on_timer(0)
 
