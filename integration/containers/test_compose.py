@@ -25,6 +25,7 @@ from integration.harness import claim_ports, wait_for
 from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
 from integration.helpers.raw_stomp import stomp_over
 from integration.mqtt.across import pass_messages
+from tests.docs.manual import find_block
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -126,9 +127,8 @@ def project(
 
 def example(base: int) -> str:
     """The first Python program of README.md, on these ports instead of the usual ones."""
-    found = re.search(r"```python\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
-    assert found is not None
-    return re.sub(r"127\.0\.0\.1:567(\d)", lambda match: f"127.0.0.1:{base + int(match[1]) - 2}", found[1])
+    program = find_block("README.md", "import pika")
+    return re.sub(r"127\.0\.0\.1:567(\d)", lambda match: f"127.0.0.1:{base + int(match[1]) - 2}", program)
 
 
 def test_serves_the_example_of_the_readme(project: Project) -> None:

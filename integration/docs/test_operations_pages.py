@@ -12,7 +12,13 @@ from integration.docs.pages import RUN_S_MAX, commands
 from integration.features.exported import EXPORTED
 from integration.harness import HOST, Cluster
 
-PAGES = ("policies", "definitions", "messages", "streams", "logs")
+PAGES = {
+    "policies": commands("policies"),
+    "definitions": commands("definitions"),
+    "messages": commands("messages"),
+    "streams": commands("streams"),
+    "logs": commands("logs"),
+}
 
 
 @pytest.mark.parametrize("page", PAGES)
@@ -22,7 +28,7 @@ def test_commands_of_a_page_succeed(tmp_path: Path, page: str) -> None:
     tools = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     with Cluster(tmp_path / "cluster", nodes=1, settings={"link_targets": "none"}) as cluster:
         url = f"http://guest:guest@{HOST}:{cluster.nodes[0].http}"
-        for block in commands(page):
+        for block in PAGES[page]:
             done = subprocess.run(
                 ["bash", "-euo", "pipefail", "-c", block],
                 cwd=tmp_path, env={**os.environ, "PATH": tools, "WARREN_URL": url},

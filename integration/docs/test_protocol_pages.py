@@ -5,7 +5,6 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
-from pathlib import Path
 
 import pytest
 
@@ -13,9 +12,14 @@ from integration.harness import HOST, Node
 from integration.libraries.runner import PROTON, STOMP_PY, install_package
 from integration.stream.clients import RSTREAM
 from integration.stream.cluster import StreamCluster, stream_port
+from tests.docs.manual import find_block
 
-DOCS = Path(__file__).parents[2] / "docs"
-LIBRARIES = {"protocols": None, "amqp10": PROTON, "stomp": STOMP_PY, "stream-protocol": RSTREAM}
+PROGRAMS = {
+    "protocols": (find_block("docs/protocols.md", "import aio_pika"), None),
+    "amqp10": (find_block("docs/amqp10.md", "from proton import"), PROTON),
+    "stomp": (find_block("docs/stomp.md", "import stomp"), STOMP_PY),
+    "stream-protocol": (find_block("docs/stream-protocol.md", "from rstream import"), RSTREAM),
+}
 RUN_S_MAX = 30
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -32,9 +36,8 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         yield cluster.nodes[0]
 
 
-@pytest.mark.parametrize(("page", "library"), LIBRARIES.items(), ids=list(LIBRARIES))
-def test_first_program_publishes_and_consumes(node: Node, page: str, library: str | None) -> None:
-    (program,) = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / f"{page}.md").read_text())
+@pytest.mark.parametrize(("program", "library"), PROGRAMS.values(), ids=list(PROGRAMS))
+def test_first_program_publishes_and_consumes(node: Node, program: str, library: str | None) -> None:
     (printed,) = re.findall(r"print\(.*\)  # (.*)", program)
     ports = {"5672": node.amqp, "5552": stream_port(node), "61613": stream_port(node) + 1}
     program = re.sub("|".join(ports), lambda port: str(ports[port[0]]), program).replace("127.0.0.1", HOST)

@@ -2,6 +2,7 @@
 
 import random
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ from integration.faults.kept_queue import kept, publish
 from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import lose_disk, store_of
 from integration.helpers.relayed_mode import not_relayed
+from tests.docs.manual import find_block
 
 SETTINGS = {"shards": 1}
 
@@ -30,12 +32,11 @@ def hide_a_file(node: Node) -> None:
 
 
 def put_back(node: Node) -> None:
-    """What docs/operations/recovery.md says."""
+    """With the commands of the manual."""
     store = store_of(node)
-    store.rename(store.with_name("store.empty"))
-    store.with_name("store.damaged").rename(store)
+    script = find_block("docs/operations/recovery.md", "mv store.damaged store")
+    subprocess.run(["bash", "-euc", script], cwd=store.parent, check=True)
     (store / "hidden").rename(store / "journal.9")
-    (store / "trust").touch()
 
 
 def test_cluster_without_an_intact_store_waits_for_its_operator(tmp_path: Path) -> None:

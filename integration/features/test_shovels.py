@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -17,9 +16,9 @@ from integration.clients.blocking import Client
 from integration.differential.brokers import rabbitmq
 from integration.harness import HOST, Cluster, Node, wait_for
 from integration.helpers.failover_scenario import confirming
+from tests.docs.manual import find_block
 from tests.links.managed import numbered, value_of
 
-PAGE = Path(__file__).parents[2] / "docs/operations/links.md"
 WAIT_S = 60
 
 
@@ -47,8 +46,8 @@ def take(node: Node, queue: str) -> list[bytes]:
 
 
 def test_the_steps_of_the_manual(tmp_path: Path) -> None:
-    section = PAGE.read_text().partition("\n## Shovels\n")[2].partition("\n## ")[0]
-    create, *others = re.findall(r"(?ms)^```sh\n(.*?)^```$", section)
+    create = find_block("docs/operations/links.md", "shovel/%2F/mover")
+    delete = find_block("docs/operations/links.md", "warren links delete mover")
     with Cluster(tmp_path, nodes=1) as cluster:
         node = cluster.nodes[0]
         tools = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
@@ -58,7 +57,7 @@ def test_the_steps_of_the_manual(tmp_path: Path) -> None:
         publish(node.amqp, "", "orders", numbered(3))
         await_links(node, "forwarded", 3)
         assert take(node, "archive") == numbered(3)
-        subprocess.run(["bash", "-euc", "".join(others)], env=env, check=True)
+        subprocess.run(["bash", "-euc", delete], env=env, check=True)
         await_links(node, "name")
 
 

@@ -11,9 +11,10 @@ import pytest
 
 from integration.harness import HOST, Node, claim_ports, wait_for
 from node.net.tls.ca import CertificateAuthority
+from tests.docs.manual import find_block
 
-PAGE = Path(__file__).parents[2] / "docs/operations/reverse-proxy.md"
-ONE_NODE, WITH_PREFIX = re.findall(r"```nginx\n(.*?)```", PAGE.read_text(), re.DOTALL)
+ONE_NODE = find_block("docs/operations/reverse-proxy.md", "location / {")
+WITH_PREFIX = find_block("docs/operations/reverse-proxy.md", "location /warren/ {")
 NAME = "broker.example.com"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 

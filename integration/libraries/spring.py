@@ -2,19 +2,17 @@
 
 import json
 import re
-from pathlib import Path
 
 from integration.harness import HOST, Cluster
 from integration.stream.cluster import stream_port
-
-PAGE = Path(__file__).parents[2] / "docs/guide/java.md"
+from tests.docs.manual import find_block
 
 
 def variables(cluster: Cluster) -> dict[str, str]:
-    page = PAGE.read_text()
+    block = find_block("docs/guide/java.md", "spring.rabbitmq.addresses=")
     for node in cluster.nodes:
-        page = page.replace(f"{node.name}:5672", f"{HOST}:{node.amqp}")
-    properties = dict(re.findall(r"^(spring\.rabbitmq\.\S+)=(.*)", page, re.MULTILINE))
+        block = block.replace(f"{node.name}:5672", f"{HOST}:{node.amqp}")
+    properties = dict(re.findall(r"^(spring\.rabbitmq\.\S+)=(.*)", block, re.MULTILINE))
     assert properties["spring.rabbitmq.addresses"].count(HOST) == len(cluster.nodes)
     first, second, third = cluster.nodes
     ports = {"rabbitmq.stream": stream_port(first), "amqp.rabbitmq": second.amqp, "amqp": third.amqp}

@@ -21,7 +21,12 @@ from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.libraries.runner import FRAMEWORKS
 from integration.libraries.spring import variables as spring_variables
 from integration.links.proxy import Proxy
+from tests.docs.manual import find_block
 
+RECIPES = {
+    "dramatiq": find_block("docs/guide/python.md", "dramatiq.brokers.rabbitmq"),
+    "taskiq": find_block("docs/guide/python.md", "from taskiq"),
+}
 WINDOW = {"dedup-window": "10m"}
 POLICY = {
     **WINDOW,
@@ -110,6 +115,7 @@ def running(name: str, cluster: Cluster) -> Iterator[Program]:
     with Balancer(cluster.nodes) as balancer, contextlib.ExitStack() as stack:
         ports = balancer.ports if name == "taskiq" else [node.amqp for node in cluster.nodes]
         variables = spring_variables(cluster) | {"PORTS": ",".join(map(str, ports))}
+        variables["RECIPE"] = RECIPES.get(name, "")
         yield Program(lambda: stack.enter_context(FRAMEWORKS[name].running("jobs", variables)))
 
 

@@ -18,8 +18,8 @@ from bench.rabbitmq import Missing
 from integration.clients.blocking import Client
 from integration.differential.brokers import MANAGEMENT_OFFSET, rabbitmq
 from integration.harness import HOST, Cluster, Node, temporary_directory, wait_for
+from tests.docs.manual import find_block
 
-PAGE = Path(__file__).parents[2] / "docs/operations/links.md"
 WAIT_S_MAX = 60
 ALL = dict.fromkeys(("configure", "write", "read"), ".*")
 SETTINGS = {"shards": 3, "link_targets": HOST}
@@ -126,7 +126,7 @@ def _pairs(*more):
 def test_the_steps_of_the_manual(site):
     up, down = site("warren1"), site("warren2")
     down.bind("#")
-    block = re.search(r"## Federation\n.*?```sh\n(.*?)```", PAGE.read_text(), re.DOTALL)[1]
+    block = find_block("docs/operations/links.md", "warren links add-upstream paris")
     for line in re.sub(r"amqp://\S+", up.uri, block).splitlines():
         done = down.node.command(*shlex.split(line)[1:], "--vhost", down.vhost)
         assert done.returncode == 0, done.stderr

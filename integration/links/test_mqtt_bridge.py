@@ -1,7 +1,6 @@
 """Bridges from a node to a real Mosquitto."""
 
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,9 +13,9 @@ from integration.harness import HOST, READY_S_MAX, Node, wait_for
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import Device
 from integration.mqtt.mosquitto import Mosquitto
+from tests.docs.manual import find_block
 from tests.links.mqtt.sites import numbers, topic
 
-PAGE = Path(__file__).parents[2] / "docs/operations/links.md"
 VERSIONS = pytest.mark.parametrize("version", ["5", "3.1.1"])
 
 
@@ -68,8 +67,7 @@ def hub(cluster: MqttCluster, tmp_path: Path) -> Hub:
 
 
 def test_the_steps_of_the_manual(hub: Hub) -> None:
-    section = PAGE.read_text().split("## MQTT bridges")[1].split("\n## ")[0]
-    (block,) = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
+    block = find_block("docs/operations/links.md", "mqtt-bridge/%2F/hub")
     hub.name = "hub"
     with hub.mosquitto() as remote, Device(hub.node) as near, Device(remote.address) as far:
         subprocess.run(

@@ -16,8 +16,8 @@ from integration.nothing_lost import connected
 from node.cli.main import main
 from node.management.alarms.links import STALLED_S_MAX
 from node.net.tls.ca import CertificateAuthority
+from tests.docs.manual import find_block
 
-PAGE = Path(__file__).parents[2] / "docs/operations/links.md"
 Warren = Callable[..., str]
 
 
@@ -49,8 +49,8 @@ def metrics_of(node: Node, link: str) -> dict[str, Any]:
 
 
 def test_commands_of_the_manual(warren: Warren) -> None:
-    section = PAGE.read_text().split("\n## Watching links\n")[1]
-    outputs = [warren(line) for line in re.findall(r"^warren (.*)", section, re.MULTILINE)]
+    block = find_block("docs/operations/links.md", "warren links add-shovel archive")
+    outputs = [warren(line.removeprefix("warren ")) for line in block.splitlines()]
     assert outputs[-1] == "shovel archive deleted\n"
 
 

@@ -1,7 +1,6 @@
 """An old broker, and the commands of the manual's page on migrating, aimed at it."""
 
 import os
-import re
 import shlex
 import subprocess
 import sys
@@ -17,9 +16,11 @@ import pytest
 from bench.rabbitmq import Missing, installed_version
 from integration.differential.brokers import MANAGEMENT_OFFSET, rabbitmq
 from integration.harness import HOST, PROGRAM, Node, wait_for
+from tests.docs.manual import find_block
 
-PAGE = (Path(__file__).parents[2] / "docs/migrating-from-rabbitmq.md").read_text()
-_, EXPORT, INSPECT, START, STOP, BACK = "".join(re.findall(r"(?ms)^```sh\n(.*?)^```$", PAGE)).splitlines()
+_, EXPORT, INSPECT = find_block("docs/migrating-from-rabbitmq.md", "export WARREN_FROM_PASSWORD").splitlines()
+START = find_block("docs/migrating-from-rabbitmq.md", "--from http://admin@rabbit:15672\n").strip()
+STOP, BACK = find_block("docs/migrating-from-rabbitmq.md", "15672 --stop").splitlines()
 VARIABLE = EXPORT.split()[1].partition("=")[0]
 PASSWORD = "hunter2/@#ü"
 EVERYTHING = dict.fromkeys(("configure", "write", "read"), ".*")

@@ -1,6 +1,5 @@
 """MQTT.js under Node, and in Chromium as a part of the example greenhouse."""
 
-import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -12,6 +11,7 @@ from integration.harness import HOST, READY_S_MAX
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import Device
 from integration.page.browser import CHROMIUM, WITHOUT_NETLINK, needs_browser
+from tests.docs.manual import find_block
 
 pytestmark = pytest.mark.skipif(not shutil.which("npm"), reason="there is no npm")
 
@@ -36,7 +36,7 @@ def test_example_of_the_manual_resumes_its_session(
 ) -> None:
     install_modules()
     monkeypatch.setenv("NODE_PATH", str(EXAMPLES / "node_modules"))
-    (program,) = re.findall(r"```js\n(.*?)```", (EXAMPLES.parent / "docs/mqtt.md").read_text(), re.DOTALL)
+    program = find_block("docs/mqtt.md", "mqtt.connect(")
     script = tmp_path / "door.js"
     script.write_text(program.replace("[1883, 1884, 1885]", str([port(node) for node in cluster.nodes])))
     with Watched("", str(script)) as door, Device(cluster.nodes[2]) as publisher:

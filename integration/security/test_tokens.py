@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 import time
@@ -22,7 +21,7 @@ from pika.exceptions import (
     ProbableAuthenticationError,
 )
 
-from integration.docs.pages import OPERATIONS, RUN_S_MAX, commands
+from integration.docs.pages import RUN_S_MAX
 from integration.harness import HOST, Cluster, Node, wait_for
 from integration.helpers.bystander import undisturbed_bystander
 from integration.helpers.raw_client import HEADER, Raw
@@ -30,8 +29,8 @@ from node.net.tls.ca import CertificateAuthority
 from node.protocols.amqp091.wire.methods import ConnectionStartOk, method_frame
 from tests.auth.oauth.server import Answers
 from tests.auth.oauth.signer import AUDIENCE, Signer
+from tests.docs.manual import find_block
 
-PAGE = "oauth"
 EXPIRED_S_MAX = 30
 FLOOD = 600
 TUNE = b"\x00\x0a\x00\x1e"
@@ -180,10 +179,10 @@ def run(command: list[str], directory: Path) -> None:
 
 def test_page_can_be_followed(tmp_path: Path) -> None:
     """From the key to the client."""
-    text = (OPERATIONS / f"{PAGE}.md").read_text()
-    make_key, make_token = commands(PAGE)
-    settings = re.findall(r"^```toml\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)[-1]
-    client = re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)[0]
+    make_key = find_block("docs/operations/oauth.md", "openssl genrsa")
+    settings = find_block("docs/operations/oauth.md", 'oauth_keys_file = "signer.pem"')
+    make_token = find_block("docs/operations/oauth.md", "jwt.encode")
+    client = find_block("docs/operations/oauth.md", "pika.PlainCredentials")
     run(["bash", "-euo", "pipefail", "-c", make_key], tmp_path)
     cluster = Cluster(tmp_path / "cluster", 1)
     node = cluster.nodes[0]

@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
@@ -13,9 +12,9 @@ import pytest
 from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.mqtt.mosquitto import is_listening
 from integration.nothing_lost import connected
+from tests.docs.manual import find_block
 
 HAPROXY = shutil.which("haproxy", path=f"{os.environ['PATH']}{os.pathsep}/usr/sbin")
-PAGE = Path(__file__).parents[2] / "docs/stream-protocol.md"
 NODES_MAX = 5
 
 
@@ -49,7 +48,7 @@ class BalancedCluster(StreamCluster):
 def behind_haproxy(directory: Path) -> Iterator[BalancedCluster]:
     if not HAPROXY:
         pytest.skip("haproxy is not installed")
-    (documented,) = re.findall(r"^```haproxy\n(.*?)^ +server ", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    documented = find_block("docs/stream-protocol.md", "listen stream").partition("    server ")[0]
     with BalancedCluster(directory, nodes=NODES_MAX) as cluster:
         file = directory / "haproxy.cfg"
         servers = [

@@ -16,6 +16,7 @@ import pytest
 
 from integration.harness import claim_ports
 from integration.tools.dev import READY_S_MAX, WARREN, Dev, is_gone, run, wait_until
+from tests.docs.manual import find_block
 
 
 @pytest.fixture
@@ -43,8 +44,7 @@ def test_the_lines_to_try_work_as_they_are(dev: Dev) -> None:
 
 
 def test_the_example_of_the_readme_works_without_a_warning(dev: Dev) -> None:
-    readme = (Path(__file__).parents[2] / "README.md").read_text()
-    (program,) = re.findall(r"^```python\n(.*?)^```$", readme, re.DOTALL | re.MULTILINE)
+    program = find_block("README.md", "import pika")
     for number, port in ((0, "5672"), (2, "5674")):
         program = program.replace(f"127.0.0.1:{port}", f"127.0.0.1:{dev.base + number}")
     done = subprocess.run(
@@ -57,8 +57,7 @@ def test_the_example_of_the_readme_works_without_a_warning(dev: Dev) -> None:
 
 
 def test_the_example_of_the_page_on_tls_works(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs/operations/tls.md").read_text()
-    (program,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    program = find_block("docs/operations/tls.md", "pika.SSLOptions")
     lock, base = claim_ports(3)
     dev = Dev(tmp_path / "warren-data", base)
     with lock:

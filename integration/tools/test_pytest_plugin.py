@@ -1,13 +1,13 @@
 """The pytest plugin, in runs of pytest as a project would have them."""
 
 import os
-import re
 import socket
 import subprocess
 import sys
 from pathlib import Path
 
 from integration.harness import HOST, wait_for
+from tests.docs.manual import find_block
 
 ROOT = Path(__file__).parents[2]
 END_S_MAX = 60.0
@@ -87,8 +87,7 @@ def leftovers(project: Path) -> list[str]:
 
 def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) -> None:
     """The example of the docs runs too."""
-    page = (ROOT / "docs/testing-with-pytest.md").read_text()
-    (example,) = re.findall(r"^```python\n(.*?)^```$", page, re.DOTALL | re.MULTILINE)
+    example = find_block("docs/testing-with-pytest.md", "def test_order_arrives")
     done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
     assert "8 passed" in done.stdout, done.stdout + done.stderr
     assert len(list(tmp_path.glob("*.port"))) == 2

@@ -1,7 +1,6 @@
 """Certificate alarms and errors, and which user a certificate names."""
 
 import datetime as dt
-import re
 import ssl
 from pathlib import Path
 from typing import cast
@@ -17,6 +16,7 @@ from node.net.tls.ca import CertificateAuthority
 from node.net.tls.certificates import CertificateError, CertificateFiles, TlsPolicy, make_context
 from node.net.tls.parsing import expiry_warning
 from node.net.tls.user_names import NameRule, certified_user
+from tests.docs.manual import find_block
 
 DAY = dt.timedelta(days=1)
 NOW = dt.datetime(2026, 6, 1, tzinfo=dt.UTC)
@@ -112,9 +112,8 @@ def test_ca_is_made_once_and_keys_are_private(tmp_path: Path) -> None:
 def test_commands_of_the_page_make_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node takes the first one as it is. The second one is for a user, and cannot be that of a node."""
     monkeypatch.chdir(tmp_path)
-    page = (Path(__file__).parents[3] / "docs/operations/tls.md").read_text()
-    commands = re.findall(r"^warren (certs .*)$", page, re.MULTILINE)
-    assert [main(command.split()) for command in commands] == [0, 0]
+    commands = find_block("docs/operations/tls.md", "warren certs n1").splitlines()
+    assert [main(command.split()[1:]) for command in commands] == [0, 0]
     make_context(CertificateFiles(Path("certs/n1.pem"), Path("certs/n1.key"), Path("certs/authority.pem")))
     user = x509.load_pem_x509_certificate(Path("certs/alice.pem").read_bytes())
     usage = user.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value

@@ -1,15 +1,12 @@
 """What the programs of the Python frameworks share. test_frameworks.py describes their input and output."""
 
 import os
-import re
 import sys
 import threading
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 URLS = [f"amqp://guest:guest@127.0.0.1:{port}" for port in os.environ["PORTS"].split(",")]
-PAGE = Path(__file__).parents[4] / "docs/guide/python.md"
 fixed = threading.Event()
 
 
@@ -21,10 +18,9 @@ class Transient(Exception):
     pass
 
 
-def load_recipe(heading: str) -> dict[str, Any]:
-    """Run the code under this heading of the guide, and return its names."""
-    code = re.findall(rf"(?ms)^## {heading}$.*?^```python\n(.*?)^```$", PAGE.read_text())[0]
-    exec(code, names := {})
+def load_recipe() -> dict[str, Any]:
+    """Run the code that the guide has for this framework, and return its names."""
+    exec(os.environ["RECIPE"], names := {})
     return names
 
 

@@ -11,7 +11,7 @@ from dramatiq.middleware import CurrentMessage
 
 logging.getLogger("dramatiq.worker.WorkerThread").disabled = True  # it logs each planned failure
 urls = [f"{url}?heartbeat=10" for url in jobs.URLS]
-broker = jobs.load_recipe("Dramatiq")["Broker"](url=urls, confirm_delivery=True)
+broker = jobs.load_recipe()["Broker"](url=urls, confirm_delivery=True)
 broker.add_middleware(CurrentMessage())
 dramatiq.set_broker(broker)
 

@@ -12,7 +12,7 @@ from taskiq.api import run_receiver_task
 from taskiq_aio_pika import Queue
 
 logging.getLogger("taskiq.receiver.receiver").disabled = True  # it logs each planned failure
-broker = jobs.load_recipe("Taskiq")["Broker"](
+broker = jobs.load_recipe()["Broker"](
     f"{jobs.URLS[0]}/?heartbeat=10&reconnect_interval=0.2",
     qos=5,
     task_queues=[Queue(name="jobs")],
