@@ -52,6 +52,8 @@ _compared_properties: Final = attrgetter(
 )
 """Not `message_id` and `timestamp`, which JMS, aio-pika and others set anew for each attempt."""
 _STAMP_FIELD: Final = b"S" + struct.pack(">I", 8 + 2 * PLACE_BYTES) + b"%08x%016x"
+_ADDRESS_MARK: Final = b"@"
+"""In a stamp, it is followed by a digest of the exchange and the routing key with which the copy was published."""
 _PLACE_MASK: Final = (1 << 8 * PLACE_BYTES) - 1
 _ID_NAME, _STAMP_NAME = DEDUP_ID_HEADER.decode(), STAMP_HEADER.decode()
 
@@ -98,6 +100,26 @@ def stamp_as_copy(headers: Table, passage: int) -> None:
         headers[_STAMP_NAME] = f"{crc32(dedup_id):08x}{place.hex()}"
 
 
+def stamp_dead_letter(headers: Table) -> None:
+    """For a link. A dead letter is no resend of its message, but RabbitMQ and release 1.1 give it no stamp."""
+    if "x-death" in headers and not is_copy(headers):
+        stamp_as_copy(headers, 0)
+
+
+def pin_address(headers: Table, *, exchange: str, routing_key: str) -> None:
+    """For a link that gives a copy another address but no new stamp. Queues then know the copy by its first address.
+
+    So two copies that differ only in their address stay two, and one copy that comes by several paths stays one.
+    """
+    if is_copy(headers) and _ADDRESS_MARK not in (stamp := id_of(headers[_STAMP_NAME])):
+        pinned = stamp + _ADDRESS_MARK + _address_digest(exchange, routing_key)
+        headers[_STAMP_NAME] = pinned.decode("utf-8", "surrogateescape")
+
+
+def _address_digest(exchange: str, routing_key: str) -> bytes:
+    return _digest((exchange, routing_key))[:PLACE_BYTES].hex().encode()
+
+
 def id_of_step(dedup_id: bytes, headers: Table) -> bytes:
     """The id of a publish that is no copy. That of a task's first attempt is the x-dedup-id itself."""
     marks = [
@@ -123,9 +145,10 @@ def id_of_copy(record: Record, unmapped_fields: Callable[[Table], object]) -> by
     properties = record.properties
     headers = properties.headers or {}
     kept = {name: value for name, value in headers.items() if name not in _PER_ATTEMPT_HEADERS}
-    address = (id_of(headers[_STAMP_NAME]), record.exchange, record.routing_key)
+    stamp, _, pinned = id_of(headers[_STAMP_NAME]).partition(_ADDRESS_MARK)
+    address = pinned or _address_digest(record.exchange, record.routing_key)
     fields = (_compared_properties(properties), unmapped_fields(headers))
-    return _digest((*address, *fields, _sorted(kept)), record.body)
+    return _digest((stamp, address, *fields, _sorted(kept)), record.body)
 
 
 def _sorted(value: object) -> object:

@@ -52,9 +52,40 @@ def test_a_ring_stores_a_message_and_its_retry_once_each(site, is_remote, keys):
         client.publish("", b"job", exchange="a", properties=got.properties)
     site.wait(2)
     assert other.bodies("at-b") == [b"job"]
-    assert (
-        1 <= len(site.here.take("at-a")) <= 2
-    )  # it comes back from the exchange b, which is a part of its id
+    assert site.here.bodies("at-a") == [b"job"]
+
+
+@pytest.mark.parametrize("addresses", [[("a", "red"), ("a", "blue")], [("a", ""), ("b", "")]])
+def test_two_copies_that_differ_only_in_their_address_stay_two(site, addresses):
+    for name in ("a", "b"):
+        client = exchange(site.here, name)
+        shovel(site, name, name, dest_queue="out")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    (got,) = site.here.take("jobs")
+    for name, key in addresses * 2:
+        client.publish(key, b"job", exchange=name, properties=got.properties)
+    site.wait(2)
+    assert site.here.bodies("out") == [b"job", b"job"]
+
+
+def test_a_copy_that_comes_by_a_binding_and_by_a_shovel_is_stored_once(site):
+    client = exchange(site.here, "a", "out")
+    shovel(site, "s", "a", dest_queue="out")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
+    site.wait(2)
+    assert [row["forwarded"] for row in site.manager.rows()] == [1]
+    assert site.here.bodies("out") == [b"job"]
+
+
+def test_a_dead_letter_without_a_stamp_comes_back_to_its_queue(site):
+    """As one from RabbitMQ or from release 1.1."""
+    client = exchange(site.here, "failed")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    shovel(site, "s", "failed", dest_queue="jobs")
+    client.publish("", b"job", exchange="failed", headers=ID | {"x-death": [{"queue": "far", "count": 1}]})
+    site.wait(2)
+    assert site.here.bodies("jobs") == [b"job", b"job"]
 
 
 def test_two_shovels_and_a_binding_store_a_message_once(site):

@@ -8,7 +8,7 @@ from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, RECEIVED_FR
 from node.links.ends import Message
 from node.links.federation.upstreams import Upstream
 from node.message.field_types import Long, LongstrBytes, Table
-from node.message.identity import is_copy, stamp_as_copy
+from node.message.identity import stamp_as_copy, stamp_dead_letter
 from node.message.properties import BasicProperties, decode_header, encode_header
 
 VISIT_COUNT_MAX: Final = 1 << 62
@@ -22,9 +22,7 @@ def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: 
         _add_origin_to_hop(path, headers.pop(ORIGIN_HEADER))
     if not may_forward(path, own, upstream.hops_max):
         return False
-    # A dead letter is no resend of its message, but RabbitMQ and release 1.1 give it no stamp.
-    if "x-death" in headers and not is_copy(headers):
-        stamp_as_copy(headers, 0)
+    stamp_dead_letter(headers)
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
     message.header = encode_header(len(message.body), properties)
     return True

@@ -27,7 +27,9 @@ from node.links.rabbitmq.whole_source import LosslessSource
 from node.links.shovel.settings import AMQP10, QUEUE_LENGTH, ShovelEnd, ShovelSettings, parse_shovel
 from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
 from node.links.stall import StallRecord
+from node.message.content_header import DEDUP_ID_HEADER
 from node.message.field_types import Long, Table
+from node.message.identity import pin_address, stamp_dead_letter
 from node.message.properties import AMQP10_ORIGINAL_HEADER, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
 
@@ -152,6 +154,29 @@ def _delete_bound_queue(queue: str, _client: AmqpClient) -> Script:
 
 
 def _rewrite_of(shovel: Shovel, context: LinkContext) -> Rewrite | None:
+    settings, configured = shovel.settings, _configured_rewrite(shovel, context)
+    if settings.is_verbatim or settings.source.speaks_amqp10:
+        return configured
+    return partial(_keep_identity, configured, settings.source.exchange is not None)
+
+
+def _keep_identity(then: Rewrite | None, is_tap: bool, message: Message) -> bool:
+    """See that the destination does not take a message that got no new stamp for a resend of another one."""
+    if DEDUP_ID_HEADER in message.header:
+        size_bytes, properties = decode_header(message.header)
+        headers = properties.headers or {}
+        before = dict(headers)
+        stamp_dead_letter(headers)
+        if is_tap:
+            exchange = message.exchange.decode("utf-8", "surrogateescape")
+            routing_key = message.routing_key.decode("utf-8", "surrogateescape")
+            pin_address(headers, exchange=exchange, routing_key=routing_key)
+        if headers != before:
+            message.header = encode_header(size_bytes, properties)
+    return then is None or then(message)
+
+
+def _configured_rewrite(shovel: Shovel, context: LinkContext) -> Rewrite | None:
     settings = shovel.settings
     if not (settings.properties or settings.has_forward_headers or settings.has_timestamp_header):
         return None
