@@ -47,10 +47,10 @@ def test_changelog_begins_with_this_version_or_the_release_before() -> None:
 
 def test_changelog_and_upgrade_page_name_the_releases() -> None:
     changelog = re.findall(r"(?m)^## \[(\d\S*)\]", (ROOT / "CHANGELOG.md").read_text())
-    rows = re.findall(r"(?m)^\| (\d\S*) \| (\w{7}) \|", (ROOT / "docs/operations/upgrade.md").read_text())
+    rows = re.findall(r"(?m)^\| (\d\S*) \| (\w{12}) \|", (ROOT / "docs/operations/upgrade.md").read_text())
     recorded = list(reversed(RELEASES))
     assert changelog in (recorded, [node.__version__, *recorded]), "a release cannot name its own commit"
-    assert rows == [(release, RELEASES[release][:7]) for release in recorded]
+    assert rows == [(release, RELEASES[release][:12]) for release in recorded]
 
 
 def test_each_release_has_left_the_defaults_of_its_chart_and_a_backup() -> None:
