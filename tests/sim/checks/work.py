@@ -1,8 +1,8 @@
 """No step exceeds its work: a step is what runs between two chances to pause, and its work is its lines of Python.
 
 The check knows no command, timer or job. A step may handle `STEP_ITEMS` items of whatever there are many of, the
-messages or runs of one command, those that it moves in one queue, and the slices that it assigns. It may also look at
-each queue, and at each message of one; tests/multiplying/ bounds that with larger states.
+messages, runs or names of one command, those that it moves in one queue, and the slices that it assigns. It may also
+look at each queue, and at each message of one; tests/multiplying/ bounds that with larger states.
 
 The product's steps are larger than anything in a run, but smaller ones would change the run's schedule. So the calls of
 the state machines are recorded, and after the run a new replica repeats each log with small steps. Jobs are counted as
@@ -32,6 +32,7 @@ from node.broker.queues import engine
 from node.broker.queues import machine as queue_machine
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands.admin import decode_backfill
+from node.broker.queues.commands.forgetting import RememberedState, decode_forget
 from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.commands.publishing import ENQUEUE_HEAD, ENQUEUE_KINDS
 from node.broker.queues.fanout import enqueue
@@ -42,6 +43,7 @@ from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.ordering import fair_order
 from node.broker.queues.state import id_pool, pooled_log
 from node.broker.queues.state.queue import Queue
+from node.broker.queues.streams import forgetting
 from node.control.jobs import Job
 from node.session.pending_requests import Task
 from tests.counting import counted
@@ -211,6 +213,8 @@ def _command_items(machine: Any, data: bytes, offset: int) -> int:
         )
         if kind == CommandKind.BACKFILL:
             items[-1] += _backfilled_runs(machine, data, body, end)
+        elif kind == CommandKind.FORGET:
+            items[-1] += _forgotten_names(machine, data, body, end)
     return max(items)
 
 
@@ -220,6 +224,15 @@ def _backfilled_runs(machine: QueueMachine, data: bytes, body: int, end: int) ->
     if uid not in machine.backfill_pending or not entry_traits:
         return 0
     return len(machine.to_backfill(uid, len({each.index for each in entry_traits})).runs)
+
+
+def _forgotten_names(machine: QueueMachine, data: bytes, body: int, end: int) -> int:
+    """The unused ones among the next `NAMES_PER_SCAN`. That limit changes the state, so a repeat cannot lower it."""
+    _, uid, what, before_ms, scan = decode_forget(data, body, end)
+    if what is RememberedState.DEDUP_IDS or (stream := machine.stream(uid)) is None:
+        return 0
+    table = stream.names_of(what)
+    return sum([table[name].ts < before_ms for name in table.after(scan.after, forgetting.NAMES_PER_SCAN)])
 
 
 def _check_steps(what: str, machine: Any, steps: Steps[Any], command_items: int = 0) -> None:
