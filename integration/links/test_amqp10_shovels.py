@@ -305,6 +305,25 @@ def test_pauses_of_a_blocked_shovel_lose_nothing(route: Route, protocol: str, de
 
 
 @pulled
+def test_a_shovel_keeps_the_order_while_its_prefetch_grows(route: Route) -> None:
+    """After a pause the prefetch doubles, and each doubling cancels a consumer of the returned messages."""
+    _only(RabbitMqPeer, route)
+    node = route.node
+    bodies = [b"%d" % number for number in range(600)]
+    send(*route.ends[0], [encode_message(Message(Header(True), body=data_body(body))) for body in bodies])
+    full = {"pattern": f"^{route.name}$", "definition": {"max-length": 0, "overflow": "reject-publish"}}
+    node.api("PUT", f"policies/%2F/{route.name}", full)
+    route.start(src_protocol="amqp091", src_address=None, src_queue=route.name)
+    route.row(state="blocked")
+    node.api("PUT", f"links/%2F/shovel/{route.name}/pause")
+    route.row(state="paused")
+    node.api("DELETE", f"policies/%2F/{route.name}")
+    node.api("DELETE", f"links/%2F/shovel/{route.name}/pause")
+    route.row(forwarded=600)
+    assert [decode_message(each).value for each in receive(*route.ends[1], 600)] == bodies
+
+
+@pulled
 def test_a_stream_is_read_from_its_offset_with_whole_messages(route: Route) -> None:
     peer = _only(RabbitMqPeer, route)
     route.name += ".stream"

@@ -92,6 +92,53 @@ def test_blocked_link_takes_its_messages_only_once(site, keys, interrupt):
     assert "probe" not in site.metadata.links.progress(NAMES, "shovel s").checkpoint
 
 
+@pytest.fixture
+def late_messages(monkeypatch):
+    """Those that were on their way at a cancel. A quorum queue of RabbitMQ would requeue them behind later ones."""
+    late, cancelled = [], set()
+    send_method, on_messages = AmqpSource.send_method, AmqpSource.on_messages
+
+    def send(source, method, *args):
+        if isinstance(method, methods.BasicCancel):
+            cancelled.add(source)
+        elif isinstance(method, methods.BasicConsume):
+            cancelled.discard(source)
+        send_method(source, method, *args)
+
+    def receive(source, messages):
+        late.extend(each.body for each in messages if source in cancelled)
+        on_messages(source, messages)
+
+    monkeypatch.setattr("tests.links.pair.READ_BYTES_MAX", 100)  # so that a prefetch arrives in pieces
+    monkeypatch.setattr(AmqpSource, "send_method", send)
+    monkeypatch.setattr(AmqpSource, "on_messages", receive)
+    return late
+
+
+def test_prefetch_grows_without_a_cancel_while_messages_are_on_their_way(site, late_messages):
+    blocked(site)
+    pause(site)
+    assert (unblock(site), site.there.counts("in")[:2], late_messages) == (BODIES, (0, 0), [])
+
+
+def test_link_that_ends_does_not_cancel_while_messages_are_on_their_way(site, late_messages):
+    site.there.queue("in", *BODIES, queue_type="quorum")
+    site.shovel(src_uri=URI, src_prefetch_count=8, src_delete_after=20)
+    assert (site.here.bodies("out"), site.there.bodies("in"), late_messages) == (BODIES[:20], BODIES[20:], [])
+
+
+def test_consumer_that_gets_nothing_of_a_backlog_is_cancelled_all_the_same(site):
+    site.there.queue("in", *BODIES, single_active_consumer=True)
+    client = site.there.client()
+    client.send(1, methods.BasicQos(prefetch_count=1))
+    client.send(1, methods.BasicConsume(queue="in"))
+    site.shovel(src_uri=URI)
+    assert site.there.counts("in") == (49, 1, 2)
+    site.control(LinkAction.PAUSE)
+    site.wait(2)
+    assert (site.row["state"], site.there.counts("in")) == ("paused", (49, 1, 1))
+
+
 def test_source_that_grows_gives_nothing_to_a_link_whose_destination_is_full(site):
     blocked(site)
     for _ in range(3):

@@ -6,6 +6,10 @@ lasts as long as its connection. At RabbitMQ, source_lock.py keeps the order fro
 The queue may be a stream, which stream_cursor.py reads. AMQP cannot ask for that, and any message may have the header
 x-stream-offset. So each connection first consumes with an argument that only streams refuse.
 
+A quorum queue of RabbitMQ takes back the deliveries that are on their way to a cancelled consumer, and may put them
+behind later messages. So at RabbitMQ a cancel waits until none can be on its way: the acks are withheld until the
+prefetch is used up or the queue is empty.
+
 Warren must keep the text of that refusal (`STREAM_REFUSALS`), because the links of other releases compare it.
 """
 
@@ -49,6 +53,8 @@ IDLE_POLL_MS: Final = 30_000
 """How often the backlog is asked for: while there are messages, and while there are none."""
 GETS_MAX: Final = 100
 """That await their answers."""
+CANCEL_WAIT_MS_MAX: Final = 1_000
+"""A consumer may never use up its prefetch, for example while another is the single active one."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -91,6 +97,9 @@ class AmqpSource(AmqpClient):
         self._poller: Poller | None = None  # None: it consumes
         self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
+        self._credit = 0  # how many more messages the broker may deliver without a further ack
+        self._cancel_due_ms: int | None = None  # None: no cancel waits
+        self._withheld_acks: list[methods.BasicAck] = []  # while a cancel waits; at most the prefetch
         self._next_numbering = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
         self.run(self._open())
@@ -161,6 +170,8 @@ class AmqpSource(AmqpClient):
         super().tick()
         if self.is_closed or self._is_finishing or self._is_suspended:
             return
+        if self._cancel_due_ms is not None and self.context.now_ms() >= self._cancel_due_ms:
+            self._send_cancel()
         if self._tail_search is not None:
             self._tail_search.tick()
         elif not self.is_open:
@@ -208,7 +219,7 @@ class AmqpSource(AmqpClient):
         if self._poller is not None:
             self._poller.set_prefetch(prefetch)
             return
-        options = self._options
+        options, self._credit = self._options, prefetch
         self.send_method(methods.BasicQos(prefetch_count=prefetch))
         self.send_method(methods.BasicConsume(0, options.queue, options.consumer_tag, arguments=arguments))
 
@@ -216,9 +227,24 @@ class AmqpSource(AmqpClient):
         if self._poller is not None:
             self._poller.set_prefetch(0)
             self.is_consuming = self._poller.is_active
-        elif not self._is_cancelled:
+        elif not self.is_rabbitmq or self._cursor is not None or self._credit <= 0:
+            self._send_cancel()
+        elif not self._is_cancelled and self._cancel_due_ms is None:
+            self._cancel_due_ms = self.context.now_ms() + CANCEL_WAIT_MS_MAX
+            self.run(self._cancel_if_empty())
+
+    def _cancel_if_empty(self) -> Script:
+        yield from self._poll()
+        if self._count == 0 and self._cancel_due_ms is not None:
+            self._send_cancel()
+
+    def _send_cancel(self) -> None:
+        if not self._is_cancelled:
             self._is_cancelled = True
             self.send_method(methods.BasicCancel(self._options.consumer_tag))
+        if self._cancel_due_ms is not None:
+            acks, self._withheld_acks, self._cancel_due_ms = self._withheld_acks, [], None
+            self._write_acks(acks)
 
     def set_reading(self, *, is_reading: bool) -> None:
         self.intake.request_reading(
@@ -235,6 +261,13 @@ class AmqpSource(AmqpClient):
     def _send_acks(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         tags = [message.tag for message in messages]
         acks = [methods.BasicAck(max(tags), True)] if is_oldest else [methods.BasicAck(tag) for tag in tags]
+        if self._cancel_due_ms is None:
+            self._credit += len(messages)
+            self._write_acks(acks)
+        else:
+            self._withheld_acks += acks
+
+    def _write_acks(self, acks: Sequence[methods.BasicAck]) -> None:
         self.write(b"".join([methods.method_frame(DATA_CHANNEL, each) for each in acks]))
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
@@ -259,6 +292,8 @@ class AmqpSource(AmqpClient):
         """
         self.is_open, self._is_finishing = False, True
         self.set_reading(is_reading=True)
+        if self._cancel_due_ms is not None:
+            self._send_cancel()
         if self.is_numbered and not self.is_consuming:
             self.write(
                 b"".join(
@@ -287,6 +322,7 @@ class AmqpSource(AmqpClient):
         if options.checkpointer is None or not is_first_refusal:
             return False
         self.is_open = self.is_consuming = False
+        self._cancel_due_ms = None
         self._cursor = StreamCursor(self, options.checkpointer, options.queue, options.arguments)
         if self._lock is not None:  # a stream withholds nothing from the next owner
             self.run(self._lock.release())
@@ -298,6 +334,9 @@ class AmqpSource(AmqpClient):
             self._tail_search.peeked(message)
 
     def on_messages(self, messages: list[Message]) -> None:
+        self._credit -= len(messages)
+        if self._credit <= 0 and self._cancel_due_ms is not None:
+            self._send_cancel()
         # Another broker keeps an original also when a client has changed the message.
         if not self.is_numbered:
             for message in messages:

@@ -199,7 +199,7 @@ class LosslessSource(StreamSource):
             if not self.intake.is_reading or self.intake.expected_bytes:
                 window.heard_ms = self.context.now_ms()
             elif self.context.now_ms() >= window.heard_ms + MISSING_MESSAGE_TIMEOUT_MS:
-                super().cancel()
+                self._send_cancel()
 
     def close(self) -> None:
         super().close()
@@ -365,7 +365,7 @@ class LosslessSource(StreamSource):
         window.due -= len(messages)
         window.heard_ms = self.context.now_ms()
         if window.due <= 0:
-            super().cancel()
+            self._send_cancel()
         elif sum([len(each.header) + len(each.body) for each in window.waiting]) > WAITING_BYTES_MAX:
             self._forward(window)
 
