@@ -1,7 +1,5 @@
 """Reads certificates and keys in PEM as people save them, and gives them to OpenSSL as clean files."""
 
-import ctypes
-import os
 import sys
 import tempfile
 from collections.abc import Iterator
@@ -9,11 +7,11 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from node.config.memory_file import create_memory_file
 from node.config.textfile import TextError, decode, encoding_of, read_bytes
 
 _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
-_MFD_CLOEXEC: Final = 1
 
 
 def read_pem(path: Path) -> bytes:
@@ -42,15 +40,7 @@ def as_memory_file(content: bytes) -> Iterator[str]:
             temporary.flush()
             yield temporary.name
         return
-    with open(_memfd_create(), "wb") as stream:
+    with open(create_memory_file("pem"), "wb") as stream:
         stream.write(content)
         stream.flush()
         yield f"/proc/self/fd/{stream.fileno()}"
-
-
-def _memfd_create() -> int:
-    """`os.memfd_create` is missing in a Python that was built for an old glibc, as that of conda-forge is."""
-    descriptor: int = ctypes.CDLL(None, use_errno=True).memfd_create(b"pem", _MFD_CLOEXEC)
-    if descriptor < 0:
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
-    return descriptor

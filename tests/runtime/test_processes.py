@@ -67,6 +67,7 @@ def test_a_further_process_founds_no_cluster_and_joins_only_that_of_the_first(tm
 
 
 def test_orders_carry_all_of_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(os, "memfd_create", raising=False)  # as in the Python of conda-forge
     orders = Orders(config_of(tmp_path, **CLUSTER).with_guest_open_while_alone(), 2, 5, 6)
     file = orders.write()
     monkeypatch.setenv(ORDERS_FD_VARIABLE, str(file))

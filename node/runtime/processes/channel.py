@@ -8,6 +8,7 @@ import socket
 from dataclasses import asdict, dataclass
 
 from node import __version__
+from node.config.memory_file import create_memory_file
 from node.config.settings import Config
 from node.storage.data_directory import StartupError
 
@@ -33,7 +34,7 @@ class Orders:
 
     def write(self) -> int:
         """Returns the descriptor of a file in memory, which only a process that inherits it can open."""
-        file = os.memfd_create("warren-orders")
+        file = create_memory_file("warren-orders")
         os.write(file, __version__.encode() + b"\n" + pickle.dumps(self))
         return file
 
