@@ -1,6 +1,7 @@
 """python -m bench: runs the workloads on a local Warren cluster, and optionally on another broker."""
 
 import argparse
+import shutil
 import signal
 import sys
 import time
@@ -9,11 +10,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import growth, large, machine, micro, moves, page, perftest, report
+from bench import growth, large, machine, micro, moves, page, perftest, rabbitmq, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
 from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
+from bench.published import saved, tables
 from bench.tables import plain
 from bench.wide import compared, sizes
 from bench.workload import Plan
@@ -23,6 +25,7 @@ AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
 NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES]
+NOT_WITH_PUBLISH = ("only", "baseline", "quick", "rounds", "seconds", "growth", "micro")
 BEGAN_S = time.monotonic()
 
 
@@ -32,17 +35,45 @@ def main() -> int:
     # Clusters that were started here must also be stopped on SIGTERM.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        documents = {name: _run_in_time(options, name) for name in options.part or [None]}
+        if options.publish:
+            return _publish(options)
+        plans = {name: _plan(options, _part(name).plan) for name in options.part or [None]}
+        completed = [_run_in_time(options, name, plan) for name, plan in plans.items()]
     except KeyboardInterrupt:
         return 130
-    complete = {name or "": document for name, document in documents.items() if document is not None}
-    if options.publish:
-        if reason := page.objection(complete):
-            print(f"bench: not published, because {reason}", file=sys.stderr)
-            return 1
-        page.publish(complete)
-        _log(f"wrote {page.DOCS / page.PAGE}")
-    return 0 if len(complete) == len(documents) else 1
+    return 0 if all(completed) else 1
+
+
+def _publish(options: argparse.Namespace) -> int:
+    """Measure the parts that were named, or else what the saved run of this code lacks. Then write the pages."""
+    about = machine.describe()
+    if about["is_dirty"]:
+        print("bench: commit the changes of the product first", file=sys.stderr)
+        return 1
+    plans = {name: tables.plans()[name] for name in options.part} or saved.lacking(saved.resume(about))
+    if obstacle := _obstacle(plans):
+        print(f"bench: {obstacle}", file=sys.stderr)
+        return 1
+    _log(f"parts to measure: {', '.join(plans) or 'none'}")
+    completed = [_run_in_time(options, name, plan) for name, plan in plans.items()]
+    published = saved.resume(about)
+    if reason := saved.objection(published):
+        print(f"bench: not published, because {reason}. --publish measures only those.", file=sys.stderr)
+        return 1
+    page.publish(published)
+    _log(f"wrote {page.PAGE}, {page.SIZING} and the README")
+    return 0 if all(completed) else 1
+
+
+def _obstacle(plans: dict[str, Plan]) -> str | None:
+    """What would otherwise fail only after many minutes."""
+    if plans.keys() & {"mqtt", "wide"} and shutil.which("mosquitto") is None:
+        return "Mosquitto is not on PATH"
+    try:
+        rabbitmq.installed_version()
+    except ClusterError as error:
+        return str(error)
+    return None
 
 
 def _options() -> argparse.Namespace:
@@ -59,11 +90,11 @@ def _options() -> argparse.Namespace:
     if options.publish:
         if options.against not in (None, "rabbitmq"):
             parser.error("--publish measures against rabbitmq")
-        if options.only or options.part or options.baseline or options.quick:
-            parser.error(
-                "--publish measures the whole page: leave out --only, --part, --baseline and --quick"
-            )
-        options.against, options.part = "rabbitmq", list(page.plans())
+        if any(getattr(options, name) for name in NOT_WITH_PUBLISH):
+            parser.error(f"--publish has its own plan: leave out --{', --'.join(NOT_WITH_PUBLISH)}")
+        if unknown := set(options.part) - set(tables.PLANS):
+            parser.error(f"the manual shows nothing of {', '.join(sorted(unknown))}")
+        options.against = "rabbitmq"
     if "perftest" in options.part:
         try:
             perftest.command(options.perftest)
@@ -103,7 +134,8 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--publish",
         action="store_true",
-        help="measure what docs/performance.md shows, and rewrite its figures",
+        help="measure what the manual shows, and rewrite its figures; it resumes from the parts that are saved "
+        "for this code, or with --part measures those parts again",
     )
     parser.add_argument(
         "--minutes", type=float, metavar="N", help="leave out the parts that would not end within so many"
@@ -137,30 +169,33 @@ def _log(line: str) -> None:
     print(f"{minutes:2}:{seconds:02} {line}", flush=True)
 
 
-def _run_in_time(options: argparse.Namespace, name: str | None) -> report.Document | None:
-    """The results of the part, if it is complete. One that fails does not stop the next."""
+def _part(name: str | None) -> Part:
+    return AD_HOC if name is None else PARTS[name]
+
+
+def _run_in_time(options: argparse.Namespace, name: str | None, plan: Plan) -> bool:
+    """Whether the part is complete. One that fails does not stop the next."""
     if name is not None:
-        minutes = PARTS[name].minutes
+        minutes = tables.MINUTES[name] if options.publish else PARTS[name].minutes
         if options.minutes and (time.monotonic() - BEGAN_S) / 60 + minutes > options.minutes:
             _log(f"no time is left for --part {name}")
-            return None
+            return False
         _log(f"part {name}, about {minutes:g} minutes in full")
     try:
-        return _run(options, name)
+        return _run(options, name, plan)
     except (ClusterError, LoadError, OSError) as error:
         print(f"bench: {error}", file=sys.stderr)
     except Exception:
         traceback.print_exc()
-    return None
+    return False
 
 
-def _run(options: argparse.Namespace, name: str | None) -> report.Document | None:
+def _run(options: argparse.Namespace, name: str | None, plan: Plan) -> bool:
     """Measure and save one part."""
-    part, began = AD_HOC if name is None else PARTS[name], time.monotonic()
+    part, began = _part(name), time.monotonic()
     about = machine.describe(options.baseline)
     _log(f"commit {about['commit']}, {about['cores']} cores, {about['processor']}, Python {about['python']}")
-    plan = page.plans()[name] if options.publish and name else part.plan
-    run = Run(_plan(options, plan), options.against, options.baseline, about, _log, options.perftest)
+    run = Run(plan, options.against, options.baseline, about, _log, options.perftest)
     stolen_before, ticks_before = machine.processor_ticks()
     results = part.measure(run)
     grown = measure_growth(run, include_all=options.growth)
@@ -168,14 +203,15 @@ def _run(options: argparse.Namespace, name: str | None) -> report.Document | Non
     about["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
     hops = micro.run_all(_log) if options.micro else {}
     document = {"part": name, **report.as_json(about, run.plan, results, grown, hops)}
-    file = report.save(document, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name or 'run'}")
+    suffix = f"-{saved.SUFFIX}" if options.publish else ""
+    file = report.save(document, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name or 'run'}{suffix}")
     if results:
         print(f"\n{plain(part.table(results))}\n")
     _log(f"saved {file} after {time.monotonic() - began:.0f} s")
     failed = [(row, who, one) for row, each in results.items() for who, one in each.items() if one.error]
     for row, who, series in failed:
         print(f"bench: {row}, {who}: {series.error}", file=sys.stderr)
-    return None if failed else document
+    return not failed
 
 
 if __name__ == "__main__":

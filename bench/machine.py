@@ -10,16 +10,21 @@ from pathlib import Path
 import node
 
 ROOT = Path(__file__).parent.parent
+PRODUCT = ("node", "cluster")
 LIBRARIES = ("grpcio", "lmdb", "uvloop")
 
 
 def describe(baseline: Path | None = None) -> dict[str, str | int | float | bool]:
-    """Commit, machine and versions. `is_dirty`: the product has uncommitted changes."""
+    """Commit, machine and versions.
+
+    `product` is the last commit that changed the product, and `is_dirty` says that it has uncommitted changes.
+    """
     return {
         "warren": node.__version__,
         "commit": _commit(ROOT),
         **({} if baseline is None else {"baseline": _commit(baseline)}),
-        "is_dirty": bool(_git("status", "--porcelain", "--untracked-files=no", "--", "node", "cluster")),
+        "product": _git("log", "-1", "--format=%h", "--abbrev=12", "--", *PRODUCT) or "unknown",
+        "is_dirty": bool(_git("status", "--porcelain", "--untracked-files=no", "--", *PRODUCT)),
         "taken": datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
         "processor": _processor(),
         "cores": os.cpu_count() or 0,

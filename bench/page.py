@@ -1,119 +1,58 @@
-"""The figures of docs/performance.md and of the README, and their chart. All come from one run of one commit.
+"""Writes every measured figure of the manual and of the README, and their chart, from one run of one commit.
 
-python -m bench.page FILE...     publishes the saved parts of a run; without a file, it writes the page again
+python -m bench.page FILE...     publishes the saved parts of a run; without a file, it writes the pages again
 """
 
 import argparse
+import enum
 import json
-from collections.abc import Mapping
 from pathlib import Path
-from typing import NamedTuple
 
 from bench import report, svg
 from bench.clusters import WARREN
 from bench.comparison import Series, ratios
 from bench.machine import ROOT
-from bench.report import Document, results_of
+from bench.mqtt.brokers import RABBITMQ
+from bench.published import saved
+from bench.published.saved import Published
+from bench.published.tables import COMPARISONS, LISTINGS, Comparison, Listing, Row
+from bench.report import results_of
 from bench.tables import markdown
-from bench.workload import Plan
 
 DOCS = ROOT / "docs"
 PAGE = "performance.md"
+SIZING = "operations/sizing.md"
 CHART = "performance/headlines.svg"
 README = "../README.md"
 BEGIN = "<!-- bench: {} -->"
 END = "<!-- end -->"
-QUORUM_QUEUES = "RabbitMQ quorum"
-ROUNDS_MIN, SECONDS_MIN = 5, 5.0
-"""Shorter rounds mostly measure how fast a broker warms up."""
-
-
-class Row(NamedTuple):
-    """One comparison: a figure of a workload of a part, for Warren and for a rival."""
-
-    title: str
-    part: str
-    workload: str
-    figure: str = "rate"
-    rival: str = "RabbitMQ"
-
-
-def _amqp(title: str, workload: str, figure: str = "rate") -> Row:
-    return Row(title, "workloads", workload, figure, QUORUM_QUEUES)
-
-
-TABLES = {
-    "latency": (
-        _amqp("1 queue, 200 messages/s", "across", "p50_ms"),
-        _amqp("30 queues, 250 messages/s", "thirty250", "p50_ms"),
-    ),
-    "throughput": (
-        _amqp("1 queue", "keys"),
-        _amqp("30 queues", "thirty"),
-        _amqp("1 queue, 16 KiB messages", "16k"),
-        _amqp("1 publisher that waits for each confirm", "lockstep"),
-        _amqp("60 publishers that wait for each confirm", "sixty"),
-    ),
-    "protocols": (
-        Row("AMQP 1.0, 30 queues", "protocols", "AMQP 1.0, 30 queues"),
-        Row("STOMP, 30 queues", "protocols", "STOMP, 30 queues"),
-        Row("MQTT, 30 persistent sessions, 64 B", "mqtt", "mqtt-kept30"),
-        Row("Stream protocol, writing 128 B", "stream-protocol", "writing, 128 B"),
-        Row("Stream protocol, replaying 128 B", "stream-protocol", "replaying, 128 B"),
-        Row("Stream protocol, writing 1 KiB", "stream-protocol", "writing, 1 KiB with ids and headers"),
-        Row("Stream protocol, replaying 1 KiB", "stream-protocol", "replaying, 1 KiB with ids and headers"),
-    ),
-    "unreplicated": (
-        Row("1 publisher that waits for each confirm", "workloads", "lockstep", rival="RabbitMQ classic"),
-    ),
-    "mosquitto": (Row("1,000 devices at QoS 1, one subscriber", "mqtt", "mqtt-devices", rival="Mosquitto"),),
-}
 CHARTED = {
-    "median latency in ms: less is better": TABLES["latency"],
-    "messages a second: more is better": TABLES["throughput"],
+    "median latency in ms: less is better": "latency",
+    "small messages a second: more is better": "throughput",
+    "large messages a second": "large",
+    "messages a second in a stream": "streams",
 }
 
-Published = Mapping[str, Document]
-"""By part."""
 
+class Verdict(enum.Enum):
+    """Warren is ahead or behind only if it was so in every round."""
 
-def plans() -> dict[str, Plan]:
-    """The parts that the page needs, and how they are measured."""
-    workloads: dict[str, dict[str, None]] = {}
-    for row in (row for rows in TABLES.values() for row in rows):
-        workloads.setdefault(row.part, {})[row.workload] = None
-    return {part: Plan(ROUNDS_MIN, SECONDS_MIN, 1.0, only=tuple(names)) for part, names in workloads.items()}
-
-
-def objection(published: Published) -> str | None:
-    """Why these parts cannot be published together."""
-    if missing := plans().keys() - published.keys():
-        return f"these parts are missing: {', '.join(sorted(missing))}"
-    machines = [document["machine"] for document in published.values()]
-    runs = {(each["commit"], each["processor"]) for each in machines}
-    if len(runs) > 1 or any(each["is_dirty"] for each in machines):
-        return "the parts were not measured on one machine and one unmodified commit"
-    for row in (row for rows in TABLES.values() for row in rows):
-        rounds = ratios(*_series(published, row), row.figure).values("ratio")
-        if len(rounds) < ROUNDS_MIN or published[row.part]["plan"]["seconds"] < SECONDS_MIN:
-            return f'"{row.title}" lacks {ROUNDS_MIN} rounds of {SECONDS_MIN:g} s beside {row.rival}'
-    return None
-
-
-def load_published() -> Published:
-    published: Published = json.loads((report.RESULTS / "published.json").read_text())
-    return published
+    AHEAD = "Warren is ahead with"
+    LEVEL = "No clear difference"
+    BEHIND = "Warren is behind with"
 
 
 def publish(published: Published) -> None:
-    write_page(published, DOCS)
     report.save(dict(published), "published")
+    write_pages(published, DOCS)
 
 
-def write_page(published: Published, docs: Path) -> None:
+def write_pages(published: Published, docs: Path) -> None:
     """Write the chart, and the text between each `BEGIN` and `END`."""
-    tables = {name: _table(published, rows) for name, rows in TABLES.items()}
-    _fill(docs / PAGE, {"run": _run(published), **tables})
+    tables = {name: _comparison(published, table) for name, table in COMPARISONS.items()}
+    tables |= {name: _listing(published, table) for name, table in LISTINGS.items()}
+    _fill(docs / SIZING, {"sizes": f"{tables.pop('sizes')}\n\n{_connections(published)}"})
+    _fill(docs / PAGE, {"summary": _summary(published), "run": _run(published), **tables})
     _fill(docs / README, {"headline": _headline(published)})
     (docs / CHART).write_text(_chart(published))
 
@@ -127,9 +66,120 @@ def _fill(file: Path, sections: dict[str, str]) -> None:
     file.write_text(text)
 
 
+def _comparison(published: Published, table: Comparison) -> str:
+    lines = [["Workload", *filter(None, table.columns), "Ratio (range)", *["Faster"] * bool(table.beside)]]
+    for row in table.rows:
+        shown = zip(table.columns, _series(published, row), strict=False)
+        medians = [rounded(series.median(row.figure)) for column, series in shown if column]
+        ratio = _ratios(published, row)
+        cells = [row.title, *medians, f"{rounded(ratio.median('ratio'))} ({_span(ratio.values('ratio'))})"]
+        winners = {
+            Verdict.AHEAD: WARREN,
+            Verdict.LEVEL: "unclear",
+            Verdict.BEHIND: f"**{row.rival.split()[0]}**",
+        }
+        lines.append(cells + [winners[_verdict(published, row)]] * bool(table.beside))
+    return markdown(lines)
+
+
+def _listing(published: Published, table: Listing) -> str:
+    results = results_of(published[table.part])
+    lines = [
+        [title, *(rounded(results[workload][WARREN].median(figure)) for figure in table.columns)]
+        for workload, title in table.rows.items()
+    ]
+    return markdown([[table.heading, *table.columns.values()], *lines])
+
+
+def _connections(published: Published) -> str:
+    """The machine's limit of open files decides how many."""
+    count = results_of(published["sizing"])["sessions"][WARREN].median("connections")
+    return f"Of the MQTT sessions, {count:,.0f} have a connected device."
+
+
+def _summary(published: Published) -> str:
+    lines = [
+        [beside, *("; ".join(topics[verdict]) or "-" for verdict in Verdict)]
+        for beside, topics in _topics(published).items()
+    ]
+    return markdown([["Beside", *(verdict.value for verdict in Verdict)], *lines])
+
+
+def _run(published: Published) -> str:
+    machine = published["mqtt"]["machine"]
+    return (
+        f"All figures come from one run on {machine['taken'].split()[0]}, of Warren {machine['warren']} "
+        f"(commit {machine['product']}) beside RabbitMQ {machine['rabbitmq']} and Mosquitto {machine['mosquitto']}. "
+        f"The machine has {machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB of memory "
+        f"and Python {machine['python']}."
+    )
+
+
+def _headline(published: Published) -> str:
+    def span(table: str) -> str:
+        return _span([_ratios(published, row).median("ratio") or 0 for row in COMPARISONS[table].rows])
+
+    figures = (
+        f"On one machine with {published['workloads']['machine']['cores']} cores, Warren carries {span('throughput')} "
+        "times as many small messages as RabbitMQ's quorum queues, depending on the workload. "
+        f"Under light load, its median latency is {span('latency')} times RabbitMQ's."
+    )
+    lines = [figures, ""]
+    for beside, topics in _topics(published).items():
+        sides = {"ahead": topics[Verdict.AHEAD], "behind": topics[Verdict.BEHIND]}
+        clauses = [f"**{side}** with {_enumeration(names)}" for side, names in sides.items() if names]
+        if clauses:
+            lines.append(f"- Beside {beside}, Warren is {'. It is '.join(clauses)}.")
+    return "\n".join(lines).strip()
+
+
+def _chart(published: Published) -> str:
+    def medians(row: Row) -> dict[str, float]:
+        series = zip((WARREN, RABBITMQ), _series(published, row), strict=True)
+        return {broker: float(f"{each.median(row.figure):.2g}") for broker, each in series}
+
+    return svg.bars(
+        {
+            heading: {row.title: medians(row) for row in COMPARISONS[table].rows}
+            for heading, table in CHARTED.items()
+        }
+    )
+
+
+def _topics(published: Published) -> dict[str, dict[Verdict, list[str]]]:
+    """By rival. A topic has the worst verdict of its rows."""
+    verdicts: dict[tuple[str, str], list[Verdict]] = {}
+    for table in COMPARISONS.values():
+        for row in table.rows if table.beside else ():
+            verdicts.setdefault((table.beside, row.topic), []).append(_verdict(published, row))
+    topics: dict[str, dict[Verdict, list[str]]] = {}
+    for (beside, topic), found in verdicts.items():
+        worst = max(found, key=list(Verdict).index)
+        topics.setdefault(beside, {verdict: [] for verdict in Verdict})[worst].append(topic)
+    return topics
+
+
+def _verdict(published: Published, row: Row) -> Verdict:
+    """Every figure but the rate is a time."""
+    gains = [each if row.figure == "rate" else 1 / each for each in _ratios(published, row).values("ratio")]
+    return Verdict.AHEAD if min(gains) > 1 else Verdict.BEHIND if max(gains) < 1 else Verdict.LEVEL
+
+
+def _ratios(published: Published, row: Row) -> Series:
+    return ratios(*_series(published, row), row.figure)
+
+
 def _series(published: Published, row: Row) -> tuple[Series, Series]:
-    brokers = results_of(published[row.part]).get(row.workload, {})
-    return brokers.get(WARREN, Series()), brokers.get(row.rival, Series())
+    contenders = results_of(published[row.part])[row.workload]
+    return contenders[row.ours], contenders[row.rival]
+
+
+def _enumeration(names: list[str]) -> str:
+    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
+
+
+def _span(values: list[float]) -> str:
+    return " to ".join(dict.fromkeys([rounded(min(values)), rounded(max(values))]))
 
 
 def rounded(value: float | None) -> str:
@@ -139,53 +189,17 @@ def rounded(value: float | None) -> str:
     return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
 
 
-def _table(published: Published, rows: tuple[Row, ...]) -> str:
-    unit = "messages/s" if rows[0].figure == "rate" else "ms"
-    table = [["Workload", f"Warren, {unit}", f"{rows[0].rival}, {unit}", "Ratio (range)"]]
-    for row in rows:
-        ours, theirs = _series(published, row)
-        ratio = ratios(ours, theirs, row.figure)
-        extremes = f"{rounded(min(ratio.values('ratio')))} to {rounded(max(ratio.values('ratio')))}"
-        medians = [rounded(each.median(row.figure)) for each in (ours, theirs)]
-        table.append([row.title, *medians, f"{rounded(ratio.median('ratio'))} ({extremes})"])
-    return markdown(table)
-
-
-def _run(published: Published) -> str:
-    machine = published["mqtt"]["machine"]
-    return (
-        f"All figures come from one run on {machine['taken'].split()[0]}, of commit {machine['commit']} beside "
-        f"RabbitMQ {machine['rabbitmq']} and Mosquitto {machine['mosquitto']}. The machine had {machine['cores']} "
-        f"cores ({machine['processor']}), {machine['memory_gib']} GiB of memory and Python {machine['python']}."
-    )
-
-
-def _headline(published: Published) -> str:
-    def span(rows: tuple[Row, ...]) -> str:
-        medians = [ratios(*_series(published, row), row.figure).median("ratio") or 0 for row in rows]
-        return f"{rounded(min(medians))} to {rounded(max(medians))} times"
-
-    return (
-        f"Beside RabbitMQ's quorum queues, on one machine with {published['workloads']['machine']['cores']} cores, "
-        f"Warren carries {span(TABLES['throughput'])} as many messages, depending on the workload. "
-        f"Under light load, its median latency is {span(TABLES['latency'])} RabbitMQ's."
-    )
-
-
-def _chart(published: Published) -> str:
-    def medians(row: Row) -> dict[str, float]:
-        series = zip((WARREN, row.rival), _series(published, row), strict=True)
-        return {broker: float(f"{each.median(row.figure):.2g}") for broker, each in series}
-
-    return svg.bars({heading: {row.title: medians(row) for row in rows} for heading, rows in CHARTED.items()})
-
-
 def main() -> None:
-    parser = argparse.ArgumentParser(prog="python -m bench.page", description=f"write docs/{PAGE}")
+    parser = argparse.ArgumentParser(prog="python -m bench.page", description="write the manual's figures")
     parser.add_argument("files", nargs="*", type=Path, help="the parts of a run, from bench/results")
-    documents = [json.loads(file.read_text()) for file in parser.parse_args().files]
-    published = {document["part"]: document for document in documents} or load_published()
-    if reason := objection(published):
+    files = sorted(parser.parse_args().files, key=lambda file: file.name)  # each name begins with its time
+    try:
+        published = (
+            saved.join(json.loads(file.read_text()) for file in files) if files else saved.load_published()
+        )
+    except ValueError as error:
+        parser.error(str(error))
+    if reason := saved.objection(published):
         parser.error(reason)
     publish(published)
 

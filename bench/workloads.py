@@ -144,7 +144,7 @@ WORKLOADS: tuple[Workload, ...] = (
     ),
     Workload(
         "fanout20",
-        "the same fanout, 20 in flight",
+        "fanout to 100 queues, 256 B, 20 in flight (deliveries)",
         # With more, RabbitMQ's consumers are still busy when the next round begins.
         {"exchange": "fanout", "queues": 100, "consumers": 100, "size": 256, "window": 20},
     ),

@@ -1,18 +1,16 @@
-"""Medians, tables, charts and the published page."""
+"""Medians, tables and charts."""
 
-import json
-import shutil
 import xml.etree.ElementTree as ET
-from pathlib import Path
 
 import pytest
 
-from bench import machine, page, report, svg, tables
+from bench import report, svg, tables
 from bench.clusters import WARREN
-from bench.comparison import Results, Series, in_turns, ratios, topology
+from bench.comparison import Series, in_turns, ratios, topology
 from bench.generator import Figures, LoadError
 from bench.growth import GROWTH
-from bench.workload import CLASSIC, QUORUM, Plan, Workload
+from bench.published.tables import plans
+from bench.workload import CLASSIC, QUORUM, Workload
 from bench.workloads import FURTHER, HEADLINE, WORKLOADS
 
 RIVAL = "RabbitMQ quorum"
@@ -20,23 +18,6 @@ RIVAL = "RabbitMQ quorum"
 
 def series(*rates: float, p99_ms: float = 1.0) -> Series:
     return Series([{"rate": rate, "p99_ms": p99_ms} for rate in rates])
-
-
-def document(results: Results, growth: report.Growth) -> report.Document:
-    """A run, after a round trip through JSON."""
-    about = {**machine.describe(), "is_dirty": False, "rabbitmq": "4.2.0", "mosquitto": "2.0.0"}
-    run = report.as_json(about, Plan(), results, growth, {})
-    loaded: report.Document = json.loads(json.dumps(run))
-    return loaded
-
-
-@pytest.fixture
-def docs(tmp_path: Path) -> Path:
-    folder = tmp_path / "docs"
-    (folder / "performance").mkdir(parents=True)
-    for name in (page.PAGE, page.README):
-        shutil.copy(page.DOCS / name, folder / name)
-    return folder
 
 
 def test_median_and_spread_of_the_rounds() -> None:
@@ -101,42 +82,6 @@ def test_every_figure_in_which_the_rival_is_ahead_is_bold() -> None:
     ]
 
 
-def whole_run(ours: Series) -> dict[str, report.Document]:
-    """Each rival has 10 in every figure."""
-    results: dict[str, Results] = {}
-    for row in (row for rows in page.TABLES.values() for row in rows):
-        brokers = results.setdefault(row.part, {}).setdefault(row.workload, {WARREN: ours})
-        brokers[row.rival] = rounds_of(*[10] * 5)
-    return {part: document(each, {}) for part, each in results.items()}
-
-
-def rounds_of(*values: float) -> Series:
-    return Series([dict.fromkeys(("rate", "p50_ms", "p99_ms"), value) for value in values])
-
-
-def test_page_has_medians_of_two_digits_and_the_range_of_the_ratios(docs: Path) -> None:
-    page.write_page(whole_run(rounds_of(5, 12_345, 12_345, 12_345, 20_000)), docs)
-    assert "| 1 queue | 12,000 | 10 | 1,200 (0.50 to 2,000) |" in (docs / page.PAGE).read_text()
-    assert "carries 1,200 to 1,200 times" in (docs / page.README).read_text()
-
-
-def test_only_a_whole_run_of_one_commit_is_published() -> None:
-    run = whole_run(rounds_of(*[1] * 5))
-    assert page.objection(run) is None
-    assert "lacks 5 rounds" in page.objection(whole_run(rounds_of(1, 1, 1, 1)))
-    assert "missing: mqtt" in page.objection({part: each for part, each in run.items() if part != "mqtt"})
-    run["mqtt"]["machine"]["commit"] = "another"
-    assert "one unmodified commit" in page.objection(run)
-
-
-def test_page_shows_the_published_run(docs: Path) -> None:
-    assert page.objection(page.load_published()) is None
-    page.write_page(page.load_published(), docs)
-    charts = [file.relative_to(docs) for file in docs.glob("performance/*")]
-    for name in (page.PAGE, page.README, *charts):
-        assert (docs / name).read_text() == (page.DOCS / name).read_text(), name
-
-
 @pytest.mark.parametrize(
     ("value", "text"), [(None, "-"), (123456.7, "123,457"), (123.4, "123"), (12.34, "12.3"), (0.1234, "0.12")]
 )
@@ -155,7 +100,7 @@ def test_each_group_of_bars_has_its_own_scale() -> None:
 def test_workload_names_are_unique_and_the_published_ones_exist() -> None:
     names = [workload.name for workload in WORKLOADS] + list(GROWTH)
     assert len(set(names)) == len(names)
-    assert {*page.plans()["workloads"].only, *HEADLINE, *FURTHER} <= set(names)
+    assert {*plans()["workloads"].only, *HEADLINE, *FURTHER} <= set(names)
 
 
 def test_each_queue_type_has_its_own_topology() -> None:
