@@ -6,6 +6,7 @@ python -m bench.page FILE...     publishes the saved parts of a run; without a f
 import argparse
 import enum
 import json
+import statistics
 from pathlib import Path
 
 from bench import report, svg
@@ -32,14 +33,16 @@ CHARTED = {
     "large messages a second": "large",
     "messages a second in a stream": "streams",
 }
+MARGIN = 1.05
+"""A smaller ratio can turn round in the next run."""
 
 
 class Verdict(enum.Enum):
-    """Warren is ahead or behind only if it was so in every round."""
+    """Warren is ahead or behind only if it was so in every round, and by `MARGIN` in the median."""
 
-    AHEAD = "Warren is ahead with"
+    AHEAD = "Warren is faster with"
     LEVEL = "No clear difference"
-    BEHIND = "Warren is behind with"
+    BEHIND = "Warren is slower with"
 
 
 def publish(published: Published) -> None:
@@ -102,7 +105,7 @@ def _summary(published: Published) -> str:
         [beside, *("; ".join(topics[verdict]) or "-" for verdict in Verdict)]
         for beside, topics in _topics(published).items()
     ]
-    return markdown([["Beside", *(verdict.value for verdict in Verdict)], *lines])
+    return markdown([["Compared with", *(verdict.value for verdict in Verdict)], *lines])
 
 
 def _run(published: Published) -> str:
@@ -124,13 +127,7 @@ def _headline(published: Published) -> str:
         "times as many small messages as RabbitMQ's quorum queues, depending on the workload. "
         f"Under light load, its median latency is {span('latency')} times RabbitMQ's."
     )
-    lines = [figures, ""]
-    for beside, topics in _topics(published).items():
-        sides = {"ahead": topics[Verdict.AHEAD], "behind": topics[Verdict.BEHIND]}
-        clauses = [f"**{side}** with {_enumeration(names)}" for side, names in sides.items() if names]
-        if clauses:
-            lines.append(f"- Beside {beside}, Warren is {'. It is '.join(clauses)}.")
-    return "\n".join(lines).strip()
+    return f"{figures}\n\n{_summary(published)}"
 
 
 def _chart(published: Published) -> str:
@@ -162,7 +159,9 @@ def _topics(published: Published) -> dict[str, dict[Verdict, list[str]]]:
 def _verdict(published: Published, row: Row) -> Verdict:
     """Every figure but the rate is a time."""
     gains = [each if row.figure == "rate" else 1 / each for each in _ratios(published, row).values("ratio")]
-    return Verdict.AHEAD if min(gains) > 1 else Verdict.BEHIND if max(gains) < 1 else Verdict.LEVEL
+    if min(gains) > 1 and statistics.median(gains) > MARGIN:
+        return Verdict.AHEAD
+    return Verdict.BEHIND if max(gains) < 1 and statistics.median(gains) < 1 / MARGIN else Verdict.LEVEL
 
 
 def _ratios(published: Published, row: Row) -> Series:
@@ -172,10 +171,6 @@ def _ratios(published: Published, row: Row) -> Series:
 def _series(published: Published, row: Row) -> tuple[Series, Series]:
     contenders = results_of(published[row.part])[row.workload]
     return contenders[row.ours], contenders[row.rival]
-
-
-def _enumeration(names: list[str]) -> str:
-    return " and ".join(filter(None, [", ".join(names[:-1]), names[-1]]))
 
 
 def _span(values: list[float]) -> str:

@@ -172,8 +172,14 @@ def test_a_higher_rate_is_ahead_and_a_longer_time_is_behind(docs: Path) -> None:
     text, readme = ((docs / name).read_text() for name in (page.PAGE, page.README))
     assert "| 1 queue, 200 messages/s | 20 | 10 | 2.0 (2.0) | **RabbitMQ** |" in text
     assert "one subscriber; pairs of devices | - | connecting a fleet" in text
-    assert "one subscriber and pairs of devices. It is **behind** with connecting a fleet" in readme
-    assert "**behind** with latency under light load and small messages." in readme
+    assert "| latency under light load; small messages |" in readme
+
+
+@pytest.mark.parametrize("ours", [10.3, 9.7])
+def test_a_small_difference_in_every_round_names_no_winner(docs: Path, ours: float) -> None:
+    page.write_pages(whole_run(*[ours] * 5), docs)
+    (row,) = [line for line in (docs / page.PAGE).read_text().splitlines() if line.startswith("| STOMP")]
+    assert row.endswith("| unclear |")
 
 
 def test_each_part_has_the_workloads_that_the_tables_show() -> None:
