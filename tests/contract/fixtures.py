@@ -9,9 +9,11 @@ from node.broker.metadata import changes
 from node.session.clients import closes
 from node.session.clients.client import ClientSession
 from node.session.frontend import Frontend
+from node.session.publishing import fanout_window
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.contract.broker import ALL, NONE, USER, VHOST, Broker
 from tests.contract.client import Client
+from tests.contract.situations import FAIR, add_queue
 from tests.management.api.client import Response
 from tests.management.api.simulated import apis_of
 
@@ -85,3 +87,12 @@ def limited(request: pytest.FixtureRequest, oauth_broker: Broker, signer: Signer
         return broker.client("", signer.token(*scopes))
 
     return stored if request.param == "stored" else token
+
+
+@pytest.fixture
+def costly_topic(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A piece for the topic `t` has two messages."""
+    broker.require_topics()
+    monkeypatch.setattr(fanout_window, "PIECE_BYTES_MAX", 5_000)
+    for number in range(4):
+        add_queue(broker, f"fair{number}", "t", FAIR)

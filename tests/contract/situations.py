@@ -3,12 +3,14 @@
 import pytest
 
 from cluster.replication.envelope import Health
+from node.broker.metadata import changes
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
-from tests.contract.broker import WITNESS, Broker
+from tests.contract.broker import VHOST, WITNESS, Broker
 from tests.contract.client import DONE, Client
 from tests.contract.drivers import main_dialects
 from tests.node.parts import health_of
 
+FAIR = {"x-fair-by": "routing-key"}
 RESERVE_BYTES = 128 << 10
 ODD = (
     "a\n2026-01-01 ERROR forged",
@@ -39,3 +41,11 @@ def forwarding(broker: Broker) -> Client:
     worker, publisher = broker.subscriber("orders"), broker.client(WITNESS)
     assert (publisher.publish("orders"), worker.begin(), worker.forward()) == (DONE, DONE, DONE)
     return worker
+
+
+def add_queue(broker: Broker, name: str, topic: str, arguments: dict) -> None:
+    flags = {"durable": True, "exclusive": False, "auto_delete": False}
+    broker.change(
+        changes.declare_queue(0, VHOST, name, arguments=arguments, group=1, session=0, **flags),
+        changes.bind_queue(0, VHOST, name, "amq.topic", topic, {}, session=0),
+    )

@@ -7,31 +7,14 @@ from node.broker.metadata import changes
 from node.session.channels import commit
 from node.session.flow_control.charges import FANOUT
 from node.session.flow_control.memory_guard import Room
-from node.session.publishing import fanout_window
 from tests.contract.broker import VHOST, Broker
 from tests.contract.client import DONE, REFUSED, WAITING, Outcome
 from tests.contract.driver import Message
-from tests.contract.situations import RESERVE_BYTES, TRANSACTIONAL, forwarding, set_alarm
+from tests.contract.fixtures import costly_topic  # noqa: F401
+from tests.contract.situations import RESERVE_BYTES, TRANSACTIONAL, add_queue, forwarding, set_alarm
 from tests.node.parts import memory_guard_of, pressure_of
 
-FAIR = {"x-fair-by": "routing-key"}
-
-
-def add_queue(broker: Broker, name: str, topic: str, arguments: dict) -> None:
-    flags = {"durable": True, "exclusive": False, "auto_delete": False}
-    broker.change(
-        changes.declare_queue(0, VHOST, name, arguments=arguments, group=1, session=0, **flags),
-        changes.bind_queue(0, VHOST, name, "amq.topic", topic, {}, session=0),
-    )
-
-
-@pytest.fixture(autouse=True)
-def costly_topic(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A piece for the topic `t` has two messages."""
-    broker.require_topics()
-    monkeypatch.setattr(fanout_window, "PIECE_BYTES_MAX", 5_000)
-    for number in range(4):
-        add_queue(broker, f"fair{number}", "t", FAIR)
+pytestmark = pytest.mark.usefixtures("costly_topic")
 
 
 def stored(broker: Broker) -> int:
@@ -48,7 +31,8 @@ def test_burst_is_cut_to_the_room_and_others_go_on(broker: Broker) -> None:
     add_queue(broker, "own", "u", {})
     leave_room(broker, 1_000)
     assert publisher.publish(count=21) is WAITING
-    assert (stored(broker), other.publish("u")) == (2, DONE)
+    piece = 1 if broker.dialect.protocol == "toy" else 2  # the toy submits each message by itself
+    assert (stored(broker), other.publish("u")) == (piece, DONE)
     set_alarm(broker, Health.LOW_ON_MEMORY)
     before = stored(broker)
     broker.wait(3_000)

@@ -40,29 +40,31 @@ def dialect(monkeypatch: pytest.MonkeyPatch) -> Dialect:
     return driver.DIALECTS[0]
 
 
-def without_dialects(test: Callable[..., None]) -> Callable[..., None]:
+def without_dialects(test: Callable[..., None], marks: list[pytest.Mark]) -> Callable[..., None]:
     @wraps(test)
     def copy(**arguments: object) -> None:
         test(**arguments)
 
-    copy.pytestmark = [mark for mark in getattr(test, "pytestmark", []) if mark.args[:1] != ("dialect",)]
+    copy.pytestmark = [mark for mark in marks if mark.args[:1] != ("dialect",)]
     return copy
 
 
-def is_for_every_protocol(test: Callable[..., None]) -> bool:
+def is_for_every_protocol(marks: list[pytest.Mark]) -> bool:
     """Some need what only a few protocols have, such as transactions, and some choose their protocols themselves."""
-    marks = {
-        mark.args[0]: mark.args[1] for mark in getattr(test, "pytestmark", []) if mark.name == "parametrize"
-    }
-    if "dialect" in marks:
-        return {each.protocol for each in marks["dialect"]} >= PROTOCOLS.keys()
-    return not marks.keys() & {"protocol", "protocols"}
+    values = {mark.args[0]: mark.args[1] for mark in marks if mark.name == "parametrize"}
+    if "dialect" in values:
+        return {each.protocol for each in values["dialect"]} >= PROTOCOLS.keys()
+    return not values.keys() & {"protocol", "protocols"}
 
 
 def copies_of(module: str) -> dict[str, Callable[..., None]]:
+    """Each copy has the marks of its file too."""
     members = vars(import_module(f"tests.contract.{module}"))
+    of_file = members.get("pytestmark", [])
+    of_file = [each.mark for each in (of_file if isinstance(of_file, list) else [of_file])]
     return {
-        name: without_dialects(test)
+        name: without_dialects(test, marks)
         for name, test in members.items()
-        if name.startswith("test_") and is_for_every_protocol(test)
+        if name.startswith("test_")
+        and is_for_every_protocol(marks := of_file + getattr(test, "pytestmark", []))
     }

@@ -7,6 +7,7 @@ from tests.contract import table
 from tests.contract.broker import PASSWORD, USER, VHOST
 from tests.contract.conftest import broker, keys_file, oauth_broker, sees, signer, start  # noqa: F401
 from tests.contract.fixtures import (
+    costly_topic,  # noqa: F401
     ends,  # noqa: F401
     get,  # noqa: F401
     limited,  # noqa: F401
