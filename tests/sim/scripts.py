@@ -598,7 +598,7 @@ class Meters(MqttStory):
         meters = [
             Meter(part, f"{kind}/{number}", nodes=(node,))
             for kind, node in (("m", 1), ("t", 2))
-            for number in range(3)
+            for number in range(5)  # the first two of a turn are submitted singly
         ]
         Subscriber(part, "all", ("+/+",), expiry_s=0, qos=1, nodes=(1,)).restlessness = 0
         Subscriber(part, "fickle", ("m/+", "m/1"), expiry_s=0, qos=1, is_fickle=True, nodes=(1,))
