@@ -28,7 +28,12 @@ READY_S_MAX = 60.0
 def files_of_the_program() -> set[str]:
     """All files of the packages but those that a build makes."""
     found = [file for package in PACKAGES for file in (ROOT / package).rglob("*") if file.is_file()]
-    return {str(file.relative_to(ROOT)) for file in found if file.suffix not in BUILT}
+    return {str(file.relative_to(ROOT)) for file in found if not _is_built(file)}
+
+
+def _is_built(file: Path) -> bool:
+    """A node that is killed while it writes bytecode leaves a file with another suffix."""
+    return file.suffix in BUILT or file.parent.name == "__pycache__"
 
 
 def copy_sources(directory: Path) -> Path:
