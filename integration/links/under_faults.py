@@ -179,14 +179,21 @@ class Trial:
         if isinstance(remote := self._remote, Cluster):
             yield from self._kill(remote, remote.wait_leader(remote.group_of(QUEUE)))
         else:
-            remote.kill_and_restart()
+            with self._held():
+                remote.kill_and_restart()
             yield
 
     def _kill(self, cluster: Cluster, node: Node) -> Iterator[None]:
         node.kill()
         yield
-        self._proxy.is_held = True  # or the backlog would be gone before the next fault
-        cluster.restart(node)
+        with self._held():
+            cluster.restart(node)
+
+    @contextmanager
+    def _held(self) -> Iterator[None]:
+        """Nothing passes while a broker starts, or the backlog would be gone before the next fault."""
+        self._proxy.is_held = True
+        yield
         self._proxy.is_held = False
 
     @contextmanager
