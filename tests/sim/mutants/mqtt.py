@@ -263,7 +263,7 @@ def a_shared_run_keeps_only_its_first_bundle(patch: Patch) -> None:
 
 MUTANTS = [
     (a_repeated_delivery_gets_a_new_packet_id, 2),
-    (pubrel_comes_before_the_commit, 2),
+    (pubrel_comes_before_the_commit, 9),
     (a_released_delivery_takes_no_credit, 7),
     (a_takeover_ignores_the_delay_of_the_will, 5),
     (connack_does_not_wait_for_the_old_will, 1),
