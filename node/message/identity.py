@@ -18,6 +18,9 @@ from node.message.field_types import FieldValue, Reader, Table
 from node.message.records import Record
 from node.message.republish import PER_DELIVERY_HEADERS
 
+Address = tuple[bytes, bytes]
+"""An exchange and a routing key."""
+
 PLACE_BYTES: Final = 8
 ATTEMPT_COUNTERS: Final = {
     "retries": "task",  # Celery
@@ -53,7 +56,7 @@ _compared_properties: Final = attrgetter(
 """Not `message_id` and `timestamp`, which JMS, aio-pika and others set anew for each attempt."""
 _STAMP_FIELD: Final = b"S" + struct.pack(">I", 8 + 2 * PLACE_BYTES) + b"%08x%016x"
 _ADDRESS_MARK: Final = b"@"
-"""In a stamp, it is followed by a digest of the exchange and the routing key with which the copy was published."""
+"""A link adds two digests to a stamp, each after this mark: of the copy's original address, and of its new one."""
 _PLACE_MASK: Final = (1 << 8 * PLACE_BYTES) - 1
 _ID_NAME, _STAMP_NAME = DEDUP_ID_HEADER.decode(), STAMP_HEADER.decode()
 
@@ -106,18 +109,32 @@ def stamp_dead_letter(headers: Table) -> None:
         stamp_as_copy(headers, 0)
 
 
-def pin_address(headers: Table, *, exchange: str, routing_key: str) -> None:
-    """For a link that gives a copy another address but no new stamp. Queues then know the copy by its first address.
+def record_original_address(headers: Table, *, original: Address, new: Address) -> None:
+    """For a link that gives a copy a `new` address but no new stamp.
 
-    So two copies that differ only in their address stay two, and one copy that comes by several paths stays one.
+    At the new address, queues know the copy by its original one. So two copies that differ only in their address stay
+    two, and one copy that comes by several paths stays one.
     """
-    if is_copy(headers) and _ADDRESS_MARK not in (stamp := id_of(headers[_STAMP_NAME])):
-        pinned = stamp + _ADDRESS_MARK + _address_digest(exchange, routing_key)
-        headers[_STAMP_NAME] = pinned.decode("utf-8", "surrogateescape")
+    if is_copy(headers):
+        stamp, address = _stamp_and_address(headers, original)
+        marked = _ADDRESS_MARK.join((stamp, address, _address_digest(new)))
+        headers[_STAMP_NAME] = marked.decode("utf-8", "surrogateescape")
 
 
-def _address_digest(exchange: str, routing_key: str) -> bytes:
-    return _digest((exchange, routing_key))[:PLACE_BYTES].hex().encode()
+def _stamp_and_address(headers: Table, address: Address) -> tuple[bytes, bytes]:
+    """A copy's stamp as it was delivered, and what stands for its address when it is published at `address`.
+
+    A copy that is not where the last link sent it may have been published again, by a consumer that got no new stamp.
+    So the present address counts beside the first one. Those in between do not, or a ring would never rest.
+    """
+    stamp, _, marks = id_of(headers[_STAMP_NAME]).partition(_ADDRESS_MARK)
+    known, _, expected = marks.partition(_ADDRESS_MARK)
+    present = _address_digest(address)
+    return stamp, known if present == expected else known[: len(present)] + present
+
+
+def _address_digest(address: Address) -> bytes:
+    return _digest(address)[:PLACE_BYTES].hex().encode()
 
 
 def id_of_step(dedup_id: bytes, headers: Table) -> bytes:
@@ -145,8 +162,10 @@ def id_of_copy(record: Record, unmapped_fields: Callable[[Table], object]) -> by
     properties = record.properties
     headers = properties.headers or {}
     kept = {name: value for name, value in headers.items() if name not in _PER_ATTEMPT_HEADERS}
-    stamp, _, pinned = id_of(headers[_STAMP_NAME]).partition(_ADDRESS_MARK)
-    address = pinned or _address_digest(record.exchange, record.routing_key)
+    exchange, key = [
+        name.encode("utf-8", "surrogateescape") for name in (record.exchange, record.routing_key)
+    ]
+    stamp, address = _stamp_and_address(headers, (exchange, key))
     fields = (_compared_properties(properties), unmapped_fields(headers))
     return _digest((stamp, address, *fields, _sorted(kept)), record.body)
 

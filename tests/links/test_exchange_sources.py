@@ -3,7 +3,10 @@
 import pytest
 
 from node.broker.metadata.records import LinkAction
+from node.links.shovel import kind
 from node.protocols.amqp091.wire import methods
+from node.protocols.amqp10.wire.sections import Message, encode_message, value_body
+from tests.links.amqp10.ends import PUSH, Peer
 from tests.links.managed import Site
 
 THERE = "amqp://guest:guest@there"
@@ -66,6 +69,59 @@ def test_two_copies_that_differ_only_in_their_address_stay_two(site, addresses):
         client.publish(key, b"job", exchange=name, properties=got.properties)
     site.wait(2)
     assert site.here.bodies("out") == [b"job", b"job"]
+
+
+@pytest.mark.parametrize("is_tap", [True, False])
+def test_two_copies_stay_two_over_amqp10_if_their_id_is_an_application_property(site, is_tap):
+    exchange(site.here, "a", *([] if is_tap else ["in"]))
+    source = {"src_queue": None, "src_exchange": "a"} if is_tap else {}
+    site.shovel(**source, **PUSH)
+    peer = Peer(site.here)
+    site.here.queue("jobs")
+    peer.send("/queues/jobs", encode_message(Message(application_properties=ID, body=value_body("job"))))
+    got = peer.receive("jobs")
+    copy = encode_message(Message(application_properties=got.application_properties, body=got.body))
+    for key in ("red", "blue") * 2:
+        peer.send(f"/exchanges/a/{key}", copy)
+    site.wait(2)
+    assert len(site.there.take("out")) == 2
+
+
+@pytest.mark.parametrize("comes_by_shovel", [False, True])
+def test_two_copies_of_a_shovelled_copy_stay_two_where_a_delivery_adds_no_stamp(
+    site, monkeypatch, comes_by_shovel
+):
+    client = exchange(site.here, "a")
+    shovel(site, "out", "a", dest_queue="far")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
+    site.wait(2)
+    with monkeypatch.context() as as_rabbitmq:
+        as_rabbitmq.setattr("node.session.channels.channel.places_of", lambda *_: ())
+        (got,) = site.here.take("far")
+    exchange(site.here, "back", *([] if comes_by_shovel else ["out"]))
+    if comes_by_shovel:
+        shovel(site, "back", "back", dest_queue="out")
+    for key in ("red", "blue") * 2:
+        client.publish(key, b"job", exchange="back", properties=got.properties)
+    site.wait(2)
+    assert site.here.bodies("out") == [b"job", b"job"]
+
+
+@pytest.mark.parametrize(("is_known", "stored"), [(True, 1), (False, 2)])
+def test_a_ring_over_amqp10_rests_even_if_the_address_means_something_else(
+    site, monkeypatch, is_known, stored
+):
+    if not is_known:
+        monkeypatch.setattr(kind, "_destination_route", lambda _: ("other", "address"))
+    client = exchange(site.here, "a", "at-a")
+    exchange(site.there, "b")
+    shovel(site, "out", "a", **PUSH | {"dest_address": "/exchanges/b/k"}, src_delete_after=20)
+    shovel(site, "back", "b", src_uri=THERE, dest_exchange="a")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
+    site.wait(4)
+    assert site.here.bodies("at-a") == [b"job"] * stored
 
 
 def test_a_copy_that_comes_by_a_binding_and_by_a_shovel_is_stored_once(site):

@@ -98,7 +98,7 @@ class ExchangeLink:
             partial(AmqpDestination, context, destination),
             LinkOptions(
                 rewrite=lambda message: headers.rewrite_for_exchange(
-                    message, upstream, self._hop, self._site
+                    message, upstream, self._hop, self._site, federated.name
                 ),
                 reconnect_ms=upstream.reconnect_ms,
                 stalls=StallRecord(start),

@@ -8,14 +8,14 @@ from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, RECEIVED_FR
 from node.links.ends import Message
 from node.links.federation.upstreams import Upstream
 from node.message.field_types import Long, LongstrBytes, Table
-from node.message.identity import stamp_as_copy, stamp_dead_letter
+from node.message.identity import record_original_address, stamp_as_copy, stamp_dead_letter
 from node.message.properties import BasicProperties, decode_header, encode_header
 
 VISIT_COUNT_MAX: Final = 1 << 62
 
 
-def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site) -> bool:
-    """False: it has come too far, or has been here."""
+def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site, exchange: str) -> bool:
+    """For its way into the federated `exchange`. False: it has come too far, or has been here."""
     properties, headers = _decode(message, upstream)
     path = hops_in(headers)
     if ORIGIN_HEADER in headers:
@@ -23,6 +23,8 @@ def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: 
     if not may_forward(path, own, upstream.hops_max):
         return False
     stamp_dead_letter(headers)
+    key = message.routing_key
+    record_original_address(headers, original=(message.exchange, key), new=(exchange.encode(), key))
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
     message.header = encode_header(len(message.body), properties)
     return True

@@ -29,11 +29,15 @@ from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
 from node.links.stall import StallRecord
 from node.message.content_header import DEDUP_ID_HEADER
 from node.message.field_types import Long, Table
-from node.message.identity import pin_address, stamp_dead_letter
+from node.message.identity import record_original_address, stamp_dead_letter
 from node.message.properties import AMQP10_ORIGINAL_HEADER, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
+from node.protocols.amqp10.session.addresses import parse_target
+from node.protocols.amqp10.wire.errors import Amqp10Error
 
 Shovel = LinkParameter[ShovelSettings]
+_Route = tuple[str | None, str | None]
+"""An exchange and a routing key. None: each message keeps its own."""
 
 NAME_IN_QUEUE_CHARS_MAX: Final = 50
 """Of the shovel's name, in that of its queue."""
@@ -157,23 +161,38 @@ def _rewrite_of(shovel: Shovel, context: LinkContext) -> Rewrite | None:
     settings, configured = shovel.settings, _configured_rewrite(shovel, context)
     if settings.is_verbatim or settings.source.speaks_amqp10:
         return configured
-    return partial(_keep_identity, configured, settings.source.exchange is not None)
+    is_tap = settings.source.exchange is not None
+    return partial(_keep_identity, configured, _destination_route(settings) if is_tap else None)
 
 
-def _keep_identity(then: Rewrite | None, is_tap: bool, message: Message) -> bool:
+def _keep_identity(then: Rewrite | None, tap_route: _Route | None, message: Message) -> bool:
     """See that the destination does not take a message that got no new stamp for a resend of another one."""
     if DEDUP_ID_HEADER in message.header:
         size_bytes, properties = decode_header(message.header)
         headers = properties.headers or {}
         before = dict(headers)
         stamp_dead_letter(headers)
-        if is_tap:
-            exchange = message.exchange.decode("utf-8", "surrogateescape")
-            routing_key = message.routing_key.decode("utf-8", "surrogateescape")
-            pin_address(headers, exchange=exchange, routing_key=routing_key)
+        if tap_route:
+            exchange, key = tap_route
+            new = (
+                message.exchange if exchange is None else exchange.encode(),
+                message.routing_key if key is None else key.encode(),
+            )
+            record_original_address(headers, original=(message.exchange, message.routing_key), new=new)
         if headers != before:
             message.header = encode_header(size_bytes, properties)
     return then is None or then(message)
+
+
+def _destination_route(settings: ShovelSettings) -> _Route:
+    """An address of AMQP 1.0 is read as RabbitMQ and Warren read it. A wrong guess can only cost a duplicate."""
+    if not settings.destination.speaks_amqp10:
+        return settings.address
+    try:
+        path = parse_target(settings.destination.address or "")
+    except Amqp10Error:
+        return None, None
+    return path.exchange, path.key if path.has_key else None
 
 
 def _configured_rewrite(shovel: Shovel, context: LinkContext) -> Rewrite | None:

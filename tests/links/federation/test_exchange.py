@@ -46,6 +46,20 @@ def test_a_resend_at_another_site_is_stored_once_and_a_retry_crosses(net, pair):
     assert down.got() == ["eu.1"]
 
 
+def test_two_copies_for_two_upstream_exchanges_stay_two(net):
+    up, down = net.site("a").exchange(name="red").exchange(name="blue"), net.site("b").exchange("k")
+    for name in ("red", "blue"):
+        down.upstream(up, name, exchange=name)
+    down.policy()
+    net.wait(2)
+    up.queue().publish("q", exchange="", headers={"x-dedup-id": "1"})
+    (got,) = up.take("q")
+    for name in ("red", "blue") * 2:
+        up.publish("k", exchange=name, properties=got.properties)
+    net.wait(1)
+    assert down.got() == ["k", "k"]
+
+
 def test_each_dead_letter_crosses_although_its_message_has_crossed(net, pair):
     up, down = pair
     up.queue(name="work", arguments={"x-dead-letter-exchange": "x"})
