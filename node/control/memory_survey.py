@@ -6,11 +6,12 @@ holder of its module. Of a large table only a sample is weighed, which bounds th
 """
 
 from collections import defaultdict, deque
-from collections.abc import Collection, Generator, Iterable, Iterator
+from collections.abc import Generator, Iterable, Iterator
 from enum import Enum, auto
 from functools import cache
 from gc import get_referents
 from itertools import islice
+from operator import attrgetter
 from sys import getsizeof, modules
 from types import CodeType, FrameType, FunctionType, ModuleType, TracebackType
 from typing import Any, Final
@@ -24,6 +25,8 @@ from node.sizes import HOLDER_BY_MODULE, CountedByOwner, Holder, SelfSizing, Siz
 STEP_ITEMS: Final = 16
 """Objects that one step weighs, or items that it counts."""
 SAMPLE_MAX: Final = 512
+SAMPLE_STEP_ITEMS: Final = 64
+"""Items of a sample that one step enqueues."""
 OBJECTS_PER_SAMPLE_HALVING: Final = 10_000
 """Samples become half as large whenever so many objects were met, since tables can be nested without bound."""
 CONNECTIONS_SAMPLE: Final = 32
@@ -68,7 +71,8 @@ class Survey:
             sample, share = _sample(stratum, len(stratum), CONNECTIONS_SAMPLE)
             self._seen.update(map(id, sample))
             for session in sample:
-                self._weigh(session, Holder.CONNECTIONS, share)
+                yield from self._weigh(session, Holder.CONNECTIONS, share)
+                yield
             yield from self._walk(skipped=(ClientSession,))
 
     def finish(self) -> Sizes:
@@ -92,10 +96,10 @@ class Survey:
                 each, holder, share = (exact or sampled).popleft()
                 if id(each) not in seen and not (skipped and issubclass(type(each), skipped)):
                     seen.add(id(each))
-                    self._weigh(each, holder, share)
+                    yield from self._weigh(each, holder, share)
             yield
 
-    def _weigh(self, each: Any, holder: Holder, share: float) -> None:
+    def _weigh(self, each: Any, holder: Holder, share: float) -> Iterator[None]:
         kind: type = type(each)
         way, own_holder, slots = _sizing_method_of(kind)
         if way is _SizingMethod.SKIP:
@@ -115,12 +119,16 @@ class Survey:
             self._enqueue_unseen(
                 each.__closure__ or () if _is_warren_module(each.__module__) else (), holder, share
             )
-        elif way is _SizingMethod.TABLE:
+        elif way is _SizingMethod.TABLE and (len(each) or slots):
             size_max = max(SAMPLE_MAX >> self._object_count // OBJECTS_PER_SAMPLE_HALVING, 1)
             if isinstance(each, tuple):
                 size_max = SAMPLE_MAX  # mostly a record, whose fields are unlike
             for items in (each, each.values()) if isinstance(each, dict) else (each,):
                 sample, factor = _sample(items, len(each), size_max)
+                while len(sample) > SAMPLE_STEP_ITEMS:
+                    self._enqueue_unseen(sample[:SAMPLE_STEP_ITEMS], holder, share * factor)
+                    del sample[:SAMPLE_STEP_ITEMS]
+                    yield
                 self._enqueue_unseen(sample, holder, share * factor)
             if slots:
                 self._enqueue_unseen([getattr(each, name, None) for name in slots], holder, share)
@@ -145,14 +153,18 @@ def _group_for_sampling(
 
 
 def _size_class(session: ClientSession) -> int:
-    channels = len(session.channels) if isinstance(session, SessionWithChannels) else 0
+    if isinstance(session, SessionWithChannels):  # it can have thousands of both, so no loop runs in Python
+        channels = session.channels.values()
+        parts = len(channels) + sum(map(len, map(attrgetter("consumers"), channels)))
+    else:
+        parts = len(list(session.consumers()))
     held_bytes = (
         session.partial_bytes + session.pending_bytes + session.transaction_bytes + len(session.held_input)
     )
-    return (channels + len(list(session.consumers())) + (held_bytes >> 12)).bit_length()
+    return (parts + (held_bytes >> 12)).bit_length()
 
 
-def _sample(items: Iterable[Any], count: int, size_max: int) -> tuple[Collection[Any], float]:
+def _sample(items: Iterable[Any], count: int, size_max: int) -> tuple[list[Any], float]:
     """Evenly spaced items, and for how many each stands. No other thread runs while they are taken."""
     stride = -(-count // size_max) or 1
     sample = list(islice(items, stride // 2, None, stride))

@@ -1,7 +1,7 @@
 """A survey meets all state, in bounded steps, and its samples are true to the whole."""
 
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from importlib.util import find_spec
 from typing import Any
 
@@ -29,6 +29,15 @@ def broker() -> Broker:
 
 def survey_of(broker: Broker) -> Survey:
     return Survey(broker.core, broker.core.frontend.sessions())
+
+
+def _longest_step_lines(steps: Iterator[None]) -> int:
+    longest, is_done = 0, None
+    while not is_done:
+        with counted() as work:
+            is_done = next(steps, True)
+        longest = max(longest, work.lines)
+    return longest
 
 
 def test_each_module_that_has_a_holder_exists() -> None:
@@ -98,15 +107,25 @@ def test_longest_step_does_not_grow_with_the_queues(broker: Broker) -> None:
         for number in range(broker.core.metadata.topology.queue_count, count):
             client.call(m.QueueDeclare(queue=f"q{number}", durable=True), m.QueueDeclareOk)
         assert broker.core.metadata.topology.queue_count == count
-        steps, lines = survey_of(broker).steps(), [0]
-        while True:
-            with counted() as work:
-                is_done = next(steps, True)
-            lines.append(work.lines)
-            if is_done:
-                break
-        longest.append(max(lines))
+        longest.append(_longest_step_lines(survey_of(broker).steps()))
     assert longest[1] < 2 * longest[0]
+
+
+def test_sample_of_a_table_is_spread_over_steps() -> None:
+    table = {f"name {number}": f"value {number}" for number in range(SAMPLE_MAX)}
+    assert _longest_step_lines(Survey(table).steps()) < SAMPLE_MAX
+
+
+def test_grouping_of_connections_does_not_grow_with_their_channels_and_consumers(broker: Broker) -> None:
+    client = broker.queue("q")
+    [session] = broker.core.frontend.sessions()
+    before = _longest_step_lines(memory_survey._group_for_sampling([session]))
+    for channel in range(2, 22):
+        client.send(channel, m.ChannelOpen())
+    for _ in range(200):
+        client.call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+    assert _longest_step_lines(memory_survey._group_for_sampling([session])) <= before
+    assert memory_survey._size_class(session) == (21 + 200).bit_length()
 
 
 def test_sample_of_connections_has_the_one_with_many_channels(

@@ -17,7 +17,6 @@ from yarl import URL
 
 from node.broker.metadata import changes
 from node.broker.queues.streams.commands import Seek, store_offset
-from node.control import memory_survey
 from node.management import memory_holders
 from node.management.api.resource import Resource
 from node.management.http.server import build
@@ -30,8 +29,6 @@ THINGS = 1000
 """So many queues, bindings, consumers and connections there are."""
 CALLS_MAX = 2800
 """In one round of the event loop. A list of all queues takes 50,000."""
-SAMPLE_CALLS = 2 * memory_survey.SAMPLE_MAX
-"""The memory survey samples the keys and values of a table in one step, which can come at the end of a round."""
 NAMES = {
     "vhost": "%2F", "queue": "q7", "exchange": "x", "user": "guest", "kind": "q", "destination": "q7",
     "connection": "client%200", "component": "operator_policy", "node": "n1",
@@ -44,7 +41,6 @@ OTHERS = {
 }  # fmt: skip
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once.
 It has no client of AMQP 1.0, and so no sessions. A trace and a sample need a query."""
-SURVEYING = ("api/status", "api/nodes/n1/memory", "status?queues=1000", "metrics/per-object")
 ANSWERS = (200, 404, 503)
 """Some checks fail here, and not all that has a path is there."""
 
@@ -157,4 +153,4 @@ def test_no_request_blocks_the_event_loop(
             return answer.status
 
     assert asyncio.run(api()) in ANSWERS
-    assert meter.most < CALLS_MAX + SAMPLE_CALLS * (path in SURVEYING)
+    assert meter.most < CALLS_MAX
