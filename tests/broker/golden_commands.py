@@ -38,6 +38,7 @@ from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import enqueue_copied, lost_messages_placeholder
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
@@ -245,6 +246,20 @@ def _commit(rng: random.Random) -> Parts:
     return made + prepare(1, [Delivery(uid, uid, rng.choice((1, 1, 3)))], unless_refused(messages) + acks)
 
 
+def _held_commit(rng: random.Random) -> Parts:
+    """A commit meets an empty queue with a length limit, whose rules may keep messages from its consumer."""
+    uid = rng.randrange(60_000, 70_000)
+    rules: Table = rng.choice(
+        ({"x-order-by": "routing-key"}, {"x-fair-by": "routing-key", "x-max-unacked": 2})
+    )
+    limit: Table = {"x-max-length": rng.randint(1, 3), "x-overflow": "reject-publish"}
+    made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(rules | limit)).encode())
+    made += commands.attach(1, 1, uid, uid, prefetch=4, no_ack=False, exclusive=False, priority=0)
+    targets = commands.pack_targets([uid])
+    messages = commands.enqueue(NO_REFUSAL_EXPECTED_BIT + 1, targets, 4, [_records(rng, 4)])
+    return made + prepare(0, (), unless_refused(messages))
+
+
 def _link_source(rng: random.Random) -> Parts:
     """A link's consumer of a new queue is succeeded, perhaps after its session has ended."""
     uid = rng.randrange(40_000, 50_000, 2)
@@ -421,6 +436,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, _single_active_handover),
     (3, _link_source),
     (4, _commit),
+    (2, _held_commit),
     (3, _unique_jobs),
     (3, _jobs_without_ids),
     (2, _quorum_priorities),

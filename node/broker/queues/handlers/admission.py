@@ -84,10 +84,10 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
         # Or a length limit could drop what only the budget has kept from a consumer.
         engine.slices_left = max(engine.slices_left, (DELIVERY_BUDGET_COST + 1) * run[COUNT])
     rejected: list[Range] = []
-    can_refuse = settings.can_refuse and is_warned
-    if last_due > now or can_refuse or settings.is_unique:
+    is_stepwise = settings.can_refuse and (is_warned or _serves_each(queue, engine))
+    if last_due > now or is_stepwise or settings.is_unique:
         parts = unique_parts(queue, run, runs, engine, data) if settings.is_unique else runs
-        rejected = _delay_put_or_reject(queue, parts, dues, last_due, options, engine, can_refuse=can_refuse)
+        rejected = _delay_put_or_reject(queue, parts, dues, last_due, options, engine, is_warned=is_warned)
     elif runs[1:] or (runs and not queue.kind.try_deliver_directly(queue, engine, runs[0])):
         queue.put_all(runs)
     if ids:
@@ -118,16 +118,16 @@ def _delay_put_or_reject(  # noqa: PLR0917 - as `admit`
     options: MessageOptions,
     engine: Engine,
     *,
-    can_refuse: bool,
+    is_warned: bool,
 ) -> list[Range]:
     """Delay, enqueue or reject each run. Without `dues`, all are due at `last_due`."""
-    now = engine.now
+    now, can_refuse = engine.now, queue.settings.can_refuse
     rejected: list[Range] = []
     for part in runs:
         due = dues[part[FIRST]] if dues else last_due
         if due > now:
             queue.delay(part, due)
-        elif can_refuse:
+        elif can_refuse and is_warned:
             is_kept = is_linked(options, engine)
             if rest := (part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)):
                 is_dead_letter = options.source_uid > 0 and not options.source_uid & NUMBERED_SOURCE_BIT
@@ -135,7 +135,17 @@ def _delay_put_or_reject(  # noqa: PLR0917 - as `admit`
                 rejected.append((rest[FIRST], rest[FIRST] + rest[COUNT] - 1))
         else:
             queue.put(part)
+            if can_refuse and _serves_each(queue, engine):
+                engine.follow_up(queue)
     return rejected
+
+
+def _serves_each(queue: Queue, engine: Engine) -> bool:
+    """Whether a queue that may not refuse these runs must still serve its consumers after each of them.
+
+    The room for a commit is counted in that way. Given a choice, a fair queue could keep larger messages back.
+    """
+    return bool(queue.settings.key_by) and engine.version >= Behaviour.RELEASE_1_2
 
 
 def is_linked(options: MessageOptions, engine: Engine) -> bool:

@@ -1,8 +1,8 @@
 """Finds out whether the queues have room for all messages of a commit, before any is stored.
 
 It counts as `admission.admit` would: duplicates and delayed messages need no room, and others keep none if a consumer
-takes them or they expire at once. Where that cannot be foreseen, it decides for the commit, whose messages then come
-with `NO_REFUSAL_EXPECTED_BIT`. So a queue may pass its limit, but never takes only a part of a commit.
+takes them or they expire at once. Where that cannot be foreseen, it counts them as waiting. The messages of a commit
+that passes come with `NO_REFUSAL_EXPECTED_BIT`, so a queue never takes only a part of them.
 """
 
 from collections.abc import Iterator
@@ -23,6 +23,10 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import expiries_of
 from node.broker.queues.handlers.publishing import decode_with_options
 from node.broker.queues.handlers.uniqueness import is_id_taken, read_digests
+from node.broker.queues.ordering.forecast import Forecast
+from node.broker.queues.ordering.keys import read_hashes
+from node.broker.queues.ordering.kind import KeyedKind
+from node.broker.queues.replay.kind import ReplayableKind
 from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import PLAIN_TRAITS, Run
@@ -84,14 +88,23 @@ def find_full_queue(engine: Engine, data: bytes, offers: list[Offer]) -> Steps[Q
 class _Room:
     """What a queue would hold after the messages so far."""
 
-    __slots__ = ("_count", "_credit", "_dedup_ids", "_engine", "_queue", "_size_bytes", "_unique_ids")
+    __slots__ = (
+        "_count", "_credit", "_dedup_ids", "_engine", "_forecast", "_frees_ids", "_queue", "_size_bytes",
+        "_unique_ids",
+    )  # fmt: skip
 
     def __init__(self, engine: Engine, queue: Queue) -> None:
         self._engine, self._queue = engine, queue
         self._count, self._size_bytes = queue.ready_count, queue.ready_bytes
-        # If messages wait in spite of credit, keys or delivery limits hold them back.
-        consumers = () if queue.ready_count else chain(*queue.consumers.with_credit.values())
+        kind = queue.kind
+        # Messages that wait already may take the credit, or hold back the new ones.
+        has_backlog = queue.ready_count or (isinstance(kind, ReplayableKind) and kind.replay.remaining)
+        consumers = [] if has_backlog else list(chain(*queue.consumers.with_credit.values()))
         self._credit = sum([each.window - each.unacked for each in consumers])
+        self._forecast = Forecast(queue, kind, engine.now) if isinstance(kind, KeyedKind) else None
+        self._frees_ids = queue.settings.frees_ids_at_delivery or any(
+            each.settles_on_send for each in consumers
+        )
         self._dedup_ids: set[bytes] = set()
         self._unique_ids: set[bytes] = set()
         engine.dirty.touch(queue.uid)
@@ -104,20 +117,27 @@ class _Room:
         sizes = codec.body_sizes(data, *enqueue_layout(data, offer.offset))
         dues, ttls_ms = offer.options.times(offer.message_count, now)
         expiries = expiries_of(dues, ttls_ms, settings.ttl_ms)
-        for at in self._new_records(data, offer):
+        keys = [0] * offer.message_count
+        if self._credit and settings.key_by:
+            keys = read_hashes(settings.key_by, data, offer.offset, 0, offer.message_count)
+        for at, unique_id in self._new_records(data, offer):
             if dues[at] > now:
                 continue
             count, size_bytes = self._count + 1, self._size_bytes + sizes[at]
             if 0 <= settings.length_max < count or (sizes[at] and 0 <= settings.bytes_max < size_bytes):
                 return False
-            if self._credit:
+            if expiries[at] == now:  # see `is_id_taken`
+                self._unique_ids.discard(unique_id)
+            if self._credit and (self._forecast is None or self._forecast.try_deliver(keys[at])):
                 self._credit -= 1
+                if self._frees_ids:  # see `Queue.hand_out`
+                    self._unique_ids.discard(unique_id)
             elif self._count or expiries[at] != now:
                 self._count, self._size_bytes = count, size_bytes
         return True
 
-    def _new_records(self, data: bytes, offer: Offer) -> Iterator[int]:
-        """The numbers of the messages that repeat neither one in the queue, nor an earlier one of the commit."""
+    def _new_records(self, data: bytes, offer: Offer) -> Iterator[tuple[int, bytes]]:
+        """The number and unique id of each message that repeats none in the queue, and no earlier one of the commit."""
         queue, no_ids = self._queue, [b""] * offer.message_count
         dedup_ids = digests_of(offer.options.dedup_ids) or no_ids
         unique_ids = read_digests(data, offer.run(0)) if queue.settings.is_unique else no_ids
@@ -126,7 +146,7 @@ class _Room:
                 continue
             is_taken = unique_ids[at] and is_id_taken(queue, unique_ids[at], self._engine, offer.offset)
             if not is_taken and _try_add(self._unique_ids, unique_ids[at]):
-                yield at
+                yield at, unique_ids[at]
 
 
 def _try_add(seen: set[bytes], digest: bytes) -> bool:

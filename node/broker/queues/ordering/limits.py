@@ -131,13 +131,17 @@ class Limits:
             self.buckets.evict(self.now_ns, EVICTED_BLOCKS_MAX * min(ts - self.served_ts, _EVICTION_MS_MAX))
         self.served_ts = ts
 
+    def ns_at(self, ts: int) -> int:
+        """What `now_ns` would be after `advance`."""
+        return self.now_ns + (ts - self.served_ts) * NS_PER_MS if 0 < self.served_ts < ts else self.now_ns
+
     def ts_of(self, at_ns: int) -> int:
         return self.served_ts + max(-((self.now_ns - at_ns) // NS_PER_MS), 1)
 
-    def allowance(self, unacked: int) -> int:
-        """How many messages the whole queue may deliver now. It may be negative."""
+    def allowance(self, unacked: int, at_ns: int = 0) -> int:
+        """How many messages the whole queue may deliver now, or at `at_ns`. It may be negative."""
         count = min(self.unacked_max - unacked, BUCKETS_MAX - len(self.buckets.states))
-        return min(count, self.rate.available(self.state, self.now_ns)) if self.rate else count
+        return min(count, self.rate.available(self.state, at_ns or self.now_ns)) if self.rate else count
 
     def charge(self, count: int) -> None:
         if self.rate:

@@ -32,10 +32,10 @@ def has_dispatch_work(queue: Queue, schedule: OrderingState) -> bool:
     return order.parks_ahead and order.lane_to_park(queue) is not None
 
 
-def deliverable_count(queue: Queue, schedule: OrderingState) -> int:
-    """How many messages may go now, whatever their keys. It may be negative."""
+def deliverable_count(queue: Queue, schedule: OrderingState, at_ns: int = 0) -> int:
+    """How many messages may go now, or at `at_ns`, whatever their keys. It may be negative."""
     order, limits = schedule.order, schedule.limits
-    count = limits.allowance(queue.unacked_count)
+    count = limits.allowance(queue.unacked_count, at_ns)
     if order.is_counting:
         return count
     if order.rekeying is KeyBackfill.PAUSED or limits.key_rate:

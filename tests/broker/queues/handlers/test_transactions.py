@@ -6,6 +6,7 @@ import pytest
 
 from node.broker.effects import Cancelled, Overflowed, Rejection
 from node.broker.queues import commands
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.state.books import Exit
 from node.message.properties import BasicProperties
@@ -89,6 +90,71 @@ def test_commit_is_refused_exactly_if_one_of_its_messages_would_be(rules: dict[s
         answers = replies(together.run(prepare(0, [], unless_refused(messages))))
         assert [each == 0 for each in answers] == [is_taken] * 2, seed
         assert together.machine.counts(7) == (alone.machine.counts(7) if is_taken else before), seed
+        outcomes.add(is_taken)
+    assert outcomes == {True, False}
+
+
+def _jobs(rng: random.Random, *, request_id: int) -> commands.Parts:
+    """Their keys, unique ids and sizes often repeat."""
+    records = [
+        pack_record(
+            "",
+            rng.choice("abc"),
+            BasicProperties(headers={"x-deduplication-header": rng.choice("xyz")}),
+            bytes(rng.choice((0, 1, 5))),
+        )
+        for _ in range(rng.randint(1, 4))
+    ]
+    return enqueue_with([7], len(records), b"".join(records), request_id=request_id)
+
+
+UNIQUE_UNTIL_DELIVERED = {"x_message_deduplication": True, "x_unique_until": "delivered"}
+
+
+@pytest.mark.parametrize(
+    "rules",
+    [
+        {"x_order_by": "routing-key"},
+        {"x_order_by": "routing-key", "x_message_ttl": 0},
+        {"x_order_by": "routing-key", **UNIQUE_UNTIL_DELIVERED},
+        {"x_max_unacked": 2},
+        {"x_delivery_rate": "4/s"},
+        {"x_fair_by": "routing-key"},
+        {"x_fair_by": "routing-key", "x_key_max_unacked": 2, "x_max_unacked": 3},
+        {"x_fair_by": "routing-key", "x_key_delivery_rate": "4/s"},
+        UNIQUE_UNTIL_DELIVERED,
+    ],
+    ids=",".join,
+)
+def test_commit_to_an_empty_queue_counts_on_consumers_only_for_what_they_get(
+    rules: dict[str, object],
+) -> None:
+    outcomes = set()
+    for seed in range(60):
+        alone, together, answers = Driver(), Driver(), []
+        for driver in (alone, together):
+            rng = random.Random(seed)
+            limit = rng.choice(
+                ({"x_max_length": rng.randint(0, 3)}, {"x_max_length_bytes": rng.randint(4, 9)})
+            )
+            driver.queue(7, config(x_overflow="reject-publish", **limit, **rules))
+            driver.attach(1, prefetch=rng.choice((1, 3, 5, 0)))
+            driver.run(_jobs(rng, request_id=REQUEST_ID) if rng.random() < 0.7 else commands.tick())
+            driver.run(commands.purge(0, 7))
+            driver.ts += rng.choice((0, 200, 300, 1_000))
+            before = driver.machine.counts(7)
+            request_id = REQUEST_ID | (NO_REFUSAL_EXPECTED_BIT if driver is together else 0)
+            messages = _jobs(rng, request_id=request_id) + _jobs(rng, request_id=request_id)
+            effects = driver.run(unless_refused(messages) if driver is together else messages)
+            answers.append([each == 0 for each in replies(effects)])
+        is_taken = answers[0] == [True, True]
+        assert answers[1] == [is_taken] * 2, seed
+        assert together.machine.counts(7) == (alone.machine.counts(7) if is_taken else before), seed
+        if is_taken:
+            assert (
+                together.machine.stored_queues()[7].ready_bytes
+                == alone.machine.stored_queues()[7].ready_bytes
+            )
         outcomes.add(is_taken)
     assert outcomes == {True, False}
 
