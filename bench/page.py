@@ -124,7 +124,7 @@ def _headline(published: Published) -> str:
 
     figures = (
         f"On one machine with {published['workloads']['machine']['cores']} cores, Warren carries {span('throughput')} "
-        "times as many small messages as RabbitMQ's quorum queues, depending on the workload. "
+        "times as many small messages over AMQP 0-9-1 as RabbitMQ's quorum queues, depending on the workload. "
         f"Under light load, its median latency is {span('latency')} times RabbitMQ's."
     )
     return f"{figures}\n\n{_summary(published)}"

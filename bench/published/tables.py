@@ -91,9 +91,9 @@ def _stream(title: str, workload: str, topic: str) -> Row:
 
 def _fleet(devices: int, rival: str) -> list[Row]:
     steps = (
-        ("connect and subscribe", "connecting a fleet of devices", "connect_s"),
-        ("receive five messages each", "a fanout to a fleet", "five_s"),
-        ("reconnect", "reconnecting a fleet", "reconnect_s"),
+        ("connect and subscribe", "connecting many MQTT devices", "connect_s"),
+        ("receive five messages each", "a fanout to many MQTT devices", "five_s"),
+        ("reconnect", "reconnecting many MQTT devices", "reconnect_s"),
     )
     return [
         Row(f"{devices:,} devices {step}", "wide", f"devices{devices}", rival, topic, figure)
@@ -177,10 +177,14 @@ COMPARISONS = {
             "mqtt",
             "mqtt-devices",
             MOSQUITTO,
-            "many devices that send to one subscriber",
+            "MQTT devices that share one subscriber",
         ),
         Row(
-            "500 devices publish to a subscriber each", "mqtt", "mqtt-pairs500", MOSQUITTO, "pairs of devices"
+            "500 devices publish to a subscriber each",
+            "mqtt",
+            "mqtt-pairs500",
+            MOSQUITTO,
+            "MQTT devices with a subscriber each",
         ),
     ),
     "fleet-rabbitmq": _versus(CLASSIC_QUEUES, "s", UNREPLICATED, *_fleet(2000, RABBITMQ)),

@@ -171,7 +171,7 @@ def test_a_higher_rate_is_ahead_and_a_longer_time_is_behind(docs: Path) -> None:
     page.write_pages(run, docs)
     text, readme = ((docs / name).read_text() for name in (page.PAGE, page.README))
     assert "| 1 queue, 200 messages/s | 20 | 10 | 2.0 (2.0) | **RabbitMQ** |" in text
-    assert "one subscriber; pairs of devices | - | connecting a fleet" in text
+    assert "one subscriber; MQTT devices with a subscriber each | - | connecting many" in text
     assert "| latency under light load; small messages |" in readme
 
 
