@@ -12,8 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from integration.harness import wait_for
+
 OPTIONS = "loop,commit=3600,noauto_da_alloc,noinit_itable"
 """ext4 then neither commits its journal every 5 s, nor flushes a file because it is renamed over another."""
+RELEASE_S_MAX = 120.0
+"""Tests that run beside this one make mount namespaces, which last as long as they do."""
 
 _SHUTDOWN, _LOGFLUSH, _NOLOGFLUSH = 0x8004587D, 1, 2  # linux/ext4.h
 # linux/fanotify.h
@@ -52,6 +56,10 @@ class Disk:
         with self.root() as fd:
             fcntl.ioctl(fd, _SHUTDOWN, struct.pack("I", _LOGFLUSH if keeps_names else _NOLOGFLUSH))
         _run("umount", self.place)
+        # A mount namespace that was made meanwhile keeps the dead file system, and `mount` would return that one.
+        assert wait_for(lambda: not self._is_attached(), RELEASE_S_MAX), (
+            f"{self.place} stays mounted elsewhere"
+        )
         self._mount()
 
     def flushes(self) -> int:
@@ -70,6 +78,9 @@ class Disk:
             yield fd
         finally:
             os.close(fd)
+
+    def _is_attached(self) -> bool:
+        return bool(subprocess.check_output(["losetup", "--associated", self._image]))
 
     def _mount(self) -> None:
         _run("mount", "-t", "ext4", "-o", OPTIONS, self._image, self.place)

@@ -4,13 +4,16 @@ TEST_POWER_SEED chooses other places. TEST_POWER_CUTS says how many: with 1000, 
 """
 
 import os
+import subprocess
 from collections.abc import Callable
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from integration.harness import PROGRAM, NotReady
 from integration.power import moments
+from integration.power.disks import Disk
 from integration.power.rack import Rack
 
 pytestmark = [pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"), pytest.mark.timeout(900)]
@@ -88,3 +91,11 @@ def test_each_confirm_flushes_the_cache_of_the_device(tmp_path: Path, program: t
         before = rack.disks[0].flushes()
         rack.publish(nodes[0], 100)
         assert (rack.disks[0].flushes() - before >= 100) == (program == PROGRAM)
+
+
+def test_disk_works_after_a_cut_although_another_namespace_had_it_mounted(tmp_path: Path) -> None:
+    command = ["unshare", "--mount", "sh", "-c", "echo; exec sleep 1"]
+    with closing(Disk(tmp_path / "disk")) as disk, subprocess.Popen(command, stdout=subprocess.PIPE) as other:
+        other.stdout.readline()
+        disk.cut(keeps_names=False)
+        assert (disk.place / "file").write_text("text") == 4
