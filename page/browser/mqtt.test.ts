@@ -12,7 +12,7 @@ async function confirm(name: string): Promise<void> {
 
 test("the tree leads to a retained message, which can be replaced and deleted", async () => {
   await openAndLogIn("");
-  await page.getByRole("link", { name: "MQTT" }).click();
+  await page.getByRole("link", { name: "MQTT", exact: true }).click();
   assert.equal(await page.locator(".brand").innerText(), "Warren");
   await page.getByRole("button", { name: "Topics below home/", exact: true }).click();
   await page.getByRole("link", { name: SCRIPT }).click();

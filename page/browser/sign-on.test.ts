@@ -164,10 +164,10 @@ test("a public client works with RabbitMQ's redirect URI, beside passwords", asy
   await checkPage("sign-on-or-password", page);
   behaviour.lifeS = SHORT_LIFE_S;
   await signIn(`${PAGE}#/exchanges`);
-  await page.getByRole("link", { name: "Admin" }).waitFor();
+  await page.getByRole("link", { name: "Admin", exact: true }).waitFor();
   assert.equal(page.url(), `${PAGE}#/exchanges`);
   behaviour.roles = ["rabbitmq.tag:management", "rabbitmq.read:*/*"];
-  await page.getByRole("link", { name: "Admin" }).waitFor({ state: "detached" });
+  await page.getByRole("link", { name: "Admin", exact: true }).waitFor({ state: "detached" });
   await userButton().waitFor();
 });
 

@@ -14,7 +14,7 @@ test("a standby shows its state and its primary", async () => {
 // Requests fail while the node changes its role, so this scenario does not end with a look at the console.
 test("after the promotion the page is that of a running cluster", async () => {
   await control("promote");
-  await page.getByRole("link", { name: "Cluster" }).click();
+  await page.getByRole("link", { name: "Cluster", exact: true }).click();
   await page.getByText(/took over by a planned switch/).waitFor();
   await checkPage("promoted");
 });
