@@ -10,11 +10,11 @@ from integration.helpers.raw_client import BODY, CONTENT, frame, method, short
 from integration.limits.many_messages import BURST, QUEUE, fill
 
 
-def with_id(number: int, exchange: str = "") -> bytes:
+def with_id(number: int, queue: str = QUEUE) -> bytes:
     headers = short("x-dedup-id") + b"l" + struct.pack(">q", number)
     content = struct.pack(">HHQHI", 60, 0, 1, 0x2000, len(headers)) + headers
     return (
-        method(1, 60, 40, bytes(2) + short(exchange) + short(QUEUE) + bytes(1))
+        method(1, 60, 40, bytes(2) + short("") + short(queue) + bytes(1))
         + frame(CONTENT, 1, content)
         + frame(BODY, 1, b"m")
     )
@@ -45,7 +45,7 @@ def _ids_bytes(node: Node) -> float:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_a_thousand_idle_queues_give_the_memory_of_their_ids_back(tmp_path: Path) -> None:
-    """They keep no messages. A node trims its heap every two minutes."""
+    """They keep no messages, and share no ids as those of a fanout would. A node trims its heap every two minutes."""
     names, count = [f"idle-{number}" for number in range(1000)], 1000 * BURST
 
     def set_window(window: str) -> None:
@@ -55,14 +55,10 @@ def test_a_thousand_idle_queues_give_the_memory_of_their_ids_back(tmp_path: Path
     with Cluster(tmp_path) as cluster:
         nodes = cluster.nodes
         set_window("1h")
-        bound = {"vhost": "/", "source": "amq.fanout", "destination_type": "queue", "routing_key": ""}
-        definitions = {
-            "queues": [{"vhost": "/", "name": name, "durable": True} for name in names],
-            "bindings": [bound | {"destination": name} for name in names],
-        }
-        nodes[0].api("POST", "definitions", definitions)
+        queues = [{"vhost": "/", "name": name, "durable": True} for name in names]
+        nodes[0].api("POST", "definitions", {"queues": queues})
         empty = [node.rss_bytes() for node in nodes]
-        fill(nodes[0], lambda number: with_id(number, "amq.fanout"), BURST)
+        fill(nodes[0], lambda number: with_id(number, names[number // BURST]), count)
         assert wait_for(lambda: min(map(_ids_bytes, nodes)) >= 18 * count, 60, every_s=1)
         full = {node.pid: node.rss_bytes() for node in nodes}
         print("counted:", [*map(_ids_bytes, nodes)], "resident:", empty, "and then", [*full.values()])
