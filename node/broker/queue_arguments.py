@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from enum import Enum, IntEnum, auto
-from functools import cached_property, lru_cache
+from functools import cache, cached_property, lru_cache
 from typing import Any, Literal, NamedTuple
 
 from node.broker.argument_tables import (
@@ -506,7 +506,8 @@ def argument_of_policy_key(key: str) -> str:
     return key if key == DEDUPLICATION_ARGUMENT else f"x-{key}"
 
 
-def known_arguments(version: int) -> dict[str, QueueArgument]:
+@cache
+def known_arguments(version: int) -> Mapping[str, QueueArgument]:
     """The rows of `QUEUE_ARGUMENTS` that a group knows at `version`."""
     if version >= NEWEST:
         return QUEUE_ARGUMENTS
@@ -705,34 +706,36 @@ def declares_stream(arguments: Arguments) -> bool:
 
 def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
     """The settings that follow from arguments. `apply` calls this, so it never raises: a wrong value has no effect."""
-    is_stream = declares_stream(arguments)
+    is_stream, known = declares_stream(arguments), known_arguments(version)
     settings = Settings(
         **{
             row.setting: arguments[row.name]
-            for row in known_arguments(version).values()
+            for row in map(known.__getitem__, known.keys() & arguments.keys())
             if row.setting
-            and row.name in arguments
             and row.values.check(arguments[row.name], arguments) is None
             and (row.name in STREAM_SETTINGS if is_stream else not row.is_streams_only)
         }
     )
     if DEDUPLICATION_ARGUMENT in arguments:
         settings = replace(settings, is_unique=bool(parse_boolean(settings.is_unique)))
-    return _without_conflicts(settings)
+    changes = _overridden_settings(settings)
+    is_changed = any(getattr(settings, name) != value for name, value in changes.items())
+    return replace(settings, **changes) if is_changed else settings
 
 
-def _without_conflicts(settings: Settings) -> Settings:
+def _overridden_settings(settings: Settings) -> dict[str, Any]:
     """Policies can combine what a declaration cannot. Order wins over fairness, and keys over priorities."""
+    changes: dict[str, Any] = {}
     if settings.has_quorum_priorities:
-        settings = replace(settings, priority_max=0, has_quorum_priorities=not settings.key_by)
+        changes.update(priority_max=0, has_quorum_priorities=not settings.key_by)
     elif settings.priority_max >= FIRST_LOW_LANE:
-        settings = replace(settings, has_low_lanes=False)
+        changes.update(has_low_lanes=False)
     if not settings.key_by:
-        return replace(settings, key_unacked_max=0, key_delivery_rate="")
+        return changes | {"key_unacked_max": 0, "key_delivery_rate": ""}
     if settings.order_by:
         fair_by = settings.fair_by if settings.fair_by == settings.order_by else ""
-        settings = replace(settings, fair_by=fair_by, key_unacked_max=0)
-    return replace(settings, priority_max=0, has_low_lanes=False)
+        changes.update(fair_by=fair_by, key_unacked_max=0)
+    return changes | {"priority_max": 0, "has_low_lanes": False}
 
 
 def settings_of(table: bytes, version: int = NEWEST) -> Settings:

@@ -16,6 +16,7 @@ from node.broker.queue_arguments import (
 )
 from node.broker.queues.commands.admin import ARGUMENTS_VERSIONS
 from node.broker.version import Behaviour
+from tests.counting import counted
 
 
 def test_each_setting_has_one_argument() -> None:
@@ -70,3 +71,12 @@ def test_settings_follow_the_arguments() -> None:
     assert settings.dead_letters_rejected
     assert settings.dead_letters
     assert not read_settings({"x-overflow": "reject-publish"}).can_refuse
+
+
+def test_reading_few_arguments_costs_little_at_an_older_version() -> None:
+    """A changed queue has its arguments read at each version, in one step (seed 396 of the swarm)."""
+    arguments = {"x-max-length": 5}
+    read_settings(arguments, Behaviour.RELEASE_1_0)
+    with counted() as work:
+        assert read_settings(arguments, Behaviour.RELEASE_1_0).length_max == 5
+    assert work.lines < 3 * len(QUEUE_ARGUMENTS)
