@@ -1,8 +1,9 @@
 """No step exceeds its work: a step is what runs between two chances to pause, and its work is its lines of Python.
 
 The check knows no command, timer or job. A step may handle `STEP_ITEMS` items of whatever there are many of, the
-messages, runs or names of one command, those that it moves in one queue, and the slices that it assigns. It may also
-look at each queue, and at each message of one; tests/multiplying/ bounds that with larger states.
+messages, runs or names of one command, the messages and token buckets that it moves in one queue, and the slices
+that it assigns. It may also look at each queue, and at each message of one; tests/multiplying/ bounds that with larger
+states.
 
 The product's steps are larger than anything in a run, but smaller ones would change the run's schedule. So the calls of
 the state machines are recorded, and after the run a new replica repeats each log with small steps. Jobs are counted as
@@ -41,6 +42,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import rows as mqtt_rows
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.ordering import fair_order
+from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.state import id_pool, pooled_log
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import forgetting
@@ -282,7 +284,7 @@ class _Counts(NamedTuple):
 
     def moved_since(self, before: "_Counts") -> int:
         """The slices that were assigned, and the most that has changed in one queue, as far as the limits allow it."""
-        most, nothing = 0, (0,) * 6
+        most, nothing = 0, (0,) * 7
         for uid in self.by_queue.keys() | before.by_queue.keys():
             ready, unacked, delayed, *others = map(
                 sub, before.by_queue.get(uid, nothing), self.by_queue.get(uid, nothing)
@@ -302,6 +304,7 @@ def _counts_of(queue: Queue) -> tuple[int, ...]:
         queue.outbox.message_count,
         0 if history is None else history.count,
         len(queue.consumers.by_key),
+        len(queue.kind.limits.buckets.states) if isinstance(queue.kind, KeyedKind) else 0,
     )
 
 
