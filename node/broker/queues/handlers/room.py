@@ -23,9 +23,9 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import expiries_of
 from node.broker.queues.handlers.publishing import decode_with_options
 from node.broker.queues.handlers.uniqueness import is_id_taken, read_digests
-from node.broker.queues.ordering.forecast import Forecast
 from node.broker.queues.ordering.keys import read_hashes
 from node.broker.queues.ordering.kind import KeyedKind
+from node.broker.queues.ordering.selection import DeliveryForecast
 from node.broker.queues.replay.kind import ReplayableKind
 from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
@@ -101,7 +101,7 @@ class _Room:
         has_backlog = queue.ready_count or (isinstance(kind, ReplayableKind) and kind.replay.remaining)
         consumers = [] if has_backlog else list(chain(*queue.consumers.with_credit.values()))
         self._credit = sum([each.window - each.unacked for each in consumers])
-        self._forecast = Forecast(queue, kind, engine.now) if isinstance(kind, KeyedKind) else None
+        self._forecast = DeliveryForecast(queue, kind, engine.now) if isinstance(kind, KeyedKind) else None
         self._frees_ids = queue.settings.frees_ids_at_delivery or any(
             each.settles_on_send for each in consumers
         )
