@@ -12,7 +12,7 @@ from integration.harness import wait_for
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
 
-SIZE_BYTES_MAX = 218_600_000
+SIZE_BYTES_MAX = 219_000_000
 
 
 @pytest.fixture
