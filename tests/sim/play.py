@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.roster import State
-from tests.node.parts import health_of
+from tests.node.parts import health_of, host_of
 from tests.sim.checks.history import Violation
 from tests.sim.clients.actors import BURST_MAX, Probe, Publisher
 from tests.sim.cluster import SimClient
@@ -76,15 +76,16 @@ class Play(Part):
         return node in roster.ids(State.ACTIVE) and any(node in each.voters for each in roster.placements[1:])
 
     def _demand_closing(self, topology: BadTopology, node: int) -> None:
-        """A node that is cut off lets no client wait."""
+        """A node that is cut off lets no client wait. Its grace period is longer if its peers were last seen slow."""
         run = self.run
         if node not in run.world.nodes:
             return
         client = SimClient(run.cluster, node)
+        extra_grace_ms = host_of(run.cluster.cores[node]).health.overload.extra_grace_ms
         run.until(
             lambda: not client.is_open,
             f"({topology.kind} n{node}) its client is sent away",
-            2 * run.limits.silent_ms_max + 1_000,
+            2 * (run.limits.silent_ms_max + extra_grace_ms) + 1_000,
         )
 
     def _demand_blocking(self, topology: BadTopology, node: int) -> None:
