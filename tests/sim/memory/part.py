@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from cluster.raft import log
 from cluster.repair import snapshot
 from cluster.replication import compactor, origin
-from node.broker.queues import machine
+from node.broker.queues import machine, observer
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.ordering import fair_order
 from node.broker.queues.state import consumer, delayed, refcounts, returned, sorted_records
@@ -67,6 +67,7 @@ SCALED = (
     (output_budget, "UNREAD_BYTES_MAX"),
     (client, "UNREAD_BYTES_MAX"),
     (backpressure, "NEWCOMER_BYTES_MAX"),
+    (observer, "TRACED_MAX"),
     (tracer, "LOSSES_BYTES_MAX"),
     (tracer, "TIMELINES_BYTES_MAX"),
     (tracer, "DELETED_QUEUES_MAX"),
