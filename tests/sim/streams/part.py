@@ -241,7 +241,8 @@ class Streams(Part):
         must_skip = cluster.is_rollback and (
             kept or all(each.version >= Behaviour.RELEASE_1_2 for each in cuts)  # also if it is lost whole
         )
-        is_new = kept_end + gap >= stream.end if must_skip else not gap
+        has_skipped = cluster.is_rollback and kept_end + gap >= stream.end
+        is_new = has_skipped or not (must_skip or gap)  # a backup of release 1.1 may go either way
         require(is_new, "offset used again", f"the stream goes on at {kept_end + gap}")
         read = [(offset - gap if offset >= kept_end else offset, body) for offset, body in read]
         start = read[0][0]
