@@ -65,7 +65,7 @@ def buckets_of_keys_go_before_they_are_full(patch: Patch) -> None:
 @found_as("too many unacked")
 def a_queue_has_one_unacked_too_many(patch: Patch) -> None:
     original = Limits.allowance
-    patch.setattr(Limits, "allowance", lambda limits, unacked: original(limits, unacked - 1))
+    patch.setattr(Limits, "allowance", lambda limits, unacked, at_ns=0: original(limits, unacked - 1, at_ns))
 
 
 @found_as("too many of a key")
@@ -102,7 +102,9 @@ def one_throttled_key_holds_back_all(patch: Patch) -> None:
 def a_backfill_stops_the_deliveries(patch: Patch) -> None:
     original = selection.deliverable_count
     patch.setattr(
-        selection, "deliverable_count", lambda queue, kind: 0 if kind.is_rekeying else original(queue, kind)
+        selection,
+        "deliverable_count",
+        lambda queue, kind, at_ns=0: 0 if kind.is_rekeying else original(queue, kind, at_ns),
     )
 
 
