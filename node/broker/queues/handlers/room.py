@@ -128,7 +128,7 @@ class _Room:
                 return False
             if expiries[at] == now:  # see `is_id_taken`
                 self._unique_ids.discard(unique_id)
-            if self._credit and (self._forecast is None or self._forecast.try_deliver(keys[at])):
+            if self._credit and (self._forecast is None or self._forecast.try_count(keys[at])):
                 self._credit -= 1
                 if self._frees_ids:  # see `Queue.hand_out`
                     self._unique_ids.discard(unique_id)

@@ -131,8 +131,8 @@ class Limits:
             self.buckets.evict(self.now_ns, EVICTED_BLOCKS_MAX * min(ts - self.served_ts, _EVICTION_MS_MAX))
         self.served_ts = ts
 
-    def ns_at(self, ts: int) -> int:
-        """What `now_ns` would be after `advance`."""
+    def now_ns_after(self, ts: int) -> int:
+        """What the rate limiter's clock would show after `advance(ts)`."""
         return self.now_ns + (ts - self.served_ts) * NS_PER_MS if 0 < self.served_ts < ts else self.now_ns
 
     def ts_of(self, at_ns: int) -> int:

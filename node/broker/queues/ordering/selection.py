@@ -117,13 +117,13 @@ class DeliveryForecast:
 
     def __init__(self, queue: Queue, schedule: OrderingState, now: int) -> None:
         self._order, self._limits = schedule.order, schedule.limits
-        self._now_ns = self._limits.ns_at(now)
+        self._now_ns = self._limits.now_ns_after(now)
         self._left = deliverable_count(queue, schedule, self._now_ns)
         if self._order.is_ordered:
             self._left = min(self._left, key_order.BUSY_KEYS_MAX - len(self._order.busy))
         self._taken_by_key: dict[int, int] = {}
 
-    def try_deliver(self, key: int) -> bool:
+    def try_count(self, key: int) -> bool:
         """Count the next message as delivered, unless it would be held back."""
         taken = self._taken_by_key.get(key, 0)
         if self._left <= 0 or (self._order.is_counting and taken >= self._allowance_of(key)):
