@@ -5,6 +5,7 @@ import pytest
 from cluster.replication.envelope import Envelope
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.streams import merging, stream
+from node.broker.version import Behaviour
 from node.limits import REQUEST_TIMEOUT_MS
 from node.management.stats.streams import read_readers
 from node.message.properties import BasicProperties
@@ -229,6 +230,17 @@ def test_stream_that_is_lost_whole_gives_out_no_offset_again(event: str) -> None
         recover(cluster, 1, "n2", "n3")
     wait(cluster, 3_000)
     assert cluster.cores[1].metadata.topology.queue("/", "s") is None
+    declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
+    publish(cluster, client, "s", 2)
+    assert len(offsets(cluster, 3)) == 2
+
+
+def test_stream_that_a_backup_of_release_1_1_lacks_gives_out_no_offset_again() -> None:
+    cluster = SimCluster(1, 1, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_1)
+    wait(cluster, 1_000)
+    backup = finish(cluster, 1, begin(cluster, 1))
+    assert {each.version for each in backup.header.groups} == {Behaviour.RELEASE_1_1}
+    wait(cluster := RestoredCluster(backup), 3_000)
     declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
     publish(cluster, client, "s", 2)
     assert len(offsets(cluster, 3)) == 2

@@ -238,11 +238,7 @@ class Streams(Part):
         queue = taken.queue(stream.uid)  # None: the cut is older than the stream
         kept = queue.kind.history if queue else None
         kept_end, gap = kept.end if kept else 0, read[-1][0] - end
-        must_skip = cluster.is_rollback and (
-            kept or all(each.version >= Behaviour.RELEASE_1_2 for each in cuts)  # also if it is lost whole
-        )
-        has_skipped = cluster.is_rollback and kept_end + gap >= stream.end
-        is_new = has_skipped or not (must_skip or gap)  # a backup of release 1.1 may go either way
+        is_new = kept_end + gap >= stream.end if cluster.is_rollback else not gap
         require(is_new, "offset used again", f"the stream goes on at {kept_end + gap}")
         read = [(offset - gap if offset >= kept_end else offset, body) for offset, body in read]
         start = read[0][0]
