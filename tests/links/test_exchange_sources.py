@@ -108,6 +108,24 @@ def test_two_copies_of_a_shovelled_copy_stay_two_where_a_delivery_adds_no_stamp(
     assert site.here.bodies("out") == [b"job", b"job"]
 
 
+def test_a_shovelled_copy_and_its_copy_to_the_original_address_stay_two(site, monkeypatch):
+    client = exchange(site.here, "a")
+    exchange(site.here, "b", "far")
+    shovel(site, "out", "a", dest_exchange="b")
+    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
+    client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
+    site.wait(2)
+    with monkeypatch.context() as as_rabbitmq:
+        as_rabbitmq.setattr("node.session.channels.channel.places_of", lambda *_: ())
+        (got,) = site.here.take("far")
+    for name in ("a", "b"):
+        exchange(site.here, name, "both")
+    for name in ("b", "a") * 2:
+        client.publish("", b"job", exchange=name, properties=got.properties)
+    site.wait(2)
+    assert site.here.bodies("both") == [b"job", b"job"]
+
+
 @pytest.mark.parametrize(("is_known", "stored"), [(True, 1), (False, 2)])
 def test_a_ring_over_amqp10_rests_even_if_the_address_means_something_else(
     site, monkeypatch, is_known, stored
