@@ -8,6 +8,7 @@ from node.broker.effects import Cancelled, Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
+from node.broker.queues.replay.commands import Period, start_replay
 from node.broker.queues.state.books import Exit
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
@@ -157,6 +158,24 @@ def test_commit_to_an_empty_queue_counts_on_consumers_only_for_what_they_get(
             )
         outcomes.add(is_taken)
     assert outcomes == {True, False}
+
+
+@pytest.mark.parametrize(("count", "is_stored"), [(2, True), (3, False)])
+def test_commit_during_a_replay_counts_on_no_consumer(count: int, *, is_stored: bool) -> None:
+    driver = Driver()
+    driver.queue(
+        7, config(x_max_length=2, x_overflow="reject-publish", x_retain_acked="1h", x_order_by="routing-key")
+    )
+    driver.attach(1, prefetch=10)
+    for each in (1, 2):
+        driver.publish(1)
+        driver.run(commands.settle(1, [(each, 1)]))
+    driver.run(start_replay(0, 7, Period()))
+    assert driver.machine.stored_queues()[7].kind.replay.remaining == 1
+    records = b"".join(pack_record("", str(key), BasicProperties(), b"x") for key in range(count))
+    messages = enqueue_with([7], count, records, request_id=REQUEST_ID | NO_REFUSAL_EXPECTED_BIT)
+    assert (replies(driver.run(unless_refused(messages))) == [0]) == is_stored
+    assert sum(driver.machine.counts(7)[:2]) == 2 + count * is_stored
 
 
 def test_refusal_stops_the_acks_of_its_own_commit_alone() -> None:
