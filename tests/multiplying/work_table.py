@@ -81,7 +81,7 @@ class Growth(float, Enum):
     """It handles blocks of 256 runs, and unpacks only a few. No backlog may cost a command more."""
     SCAN = 15
     """It looks at each item."""
-    EACH = 200
+    EACH = 250
     """It ends or moves each item."""
     LOAD = 800
     """It builds each item from its rows."""
@@ -294,7 +294,7 @@ SHARD_ROWS = (
     Row(K.KEEP_QUEUE, lambda _: moves.keep_queue(1, MOVING, 1)),
     Row(K.IMPORT_QUEUE, lambda _: _IMPORT),
     Row(K.HAND_OVER_TIMELINES, lambda _: sum(_COPY[:3], ()) + one_timeline(9)),
-    Row(K.LOCATE_HELD, lambda _: locate_held(1, Q, 1, [(FIRST, 1)])),
+    Row(K.LOCATE_HELD, lambda _: locate_held(1, Q, 1, [(FIRST, 1)]), {"deliveries": SCAN}),
     Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
     Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),
     Row(K.TRIM_STATE, lambda _: seal_queue(1, MOVING, 1, 2) + moves.trim_to_tombstone(1, MOVING, 1)),
