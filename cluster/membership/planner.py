@@ -321,9 +321,13 @@ class _VoterPlanner:
             return old == new
         if not usage.stored.get(gid):
             return True
-        return gid not in usage.unsettled and shares.tolerates(
-            shares.change(usage.size_of(gid), [old], [new])
-        )
+        if gid in usage.unsettled:
+            return False
+        change = shares.change(usage.size_of(gid), [old], [new])
+        if self._spillover_shards and not shares.is_negligible(change):
+            # Spillover shards follow the large ones, which must not follow them in turn to even out the votes.
+            return shares.gain(change) > 0 and shares.holders([old]) <= shares.overfull()
+        return shares.tolerates(change)
 
     def _best_fits(self, voters: list[int], cramped: frozenset[int]) -> list[int]:
         key = (frozenset(voters), cramped)

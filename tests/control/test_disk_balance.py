@@ -204,6 +204,13 @@ def drawn(seed: int) -> Model:
     return model
 
 
+@pytest.mark.parametrize("seed", [197, 1392])
+def test_large_shard_and_spillover_shard_do_not_chase_each_other(seed: int) -> None:
+    """The planner alone moves the large one back and forth in the first cluster, and with the swaps in the second."""
+    model = drawn(seed)
+    assert model.received <= 2 * 3 * sum([each.size_bytes for each in model.backlogs])
+
+
 @pytest.mark.parametrize("seed", sweep(range(300), sample=range(6)))
 def test_any_cluster_comes_to_rest_and_says_why(seed: int) -> None:
     model = drawn(seed)
