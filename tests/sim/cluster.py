@@ -17,6 +17,7 @@ from node.broker.effects import (
     ActiveConsumerChanged,
     Cancelled,
     LivenessChallenge,
+    QueueProbed,
     Recall,
     Reply,
     TracedDelivery,
@@ -134,6 +135,8 @@ class WatchedFrontend(Frontend):
         core: Any = self._node
         next_id = _peek(core.next_id)
         for effect in effects:
+            if type(effect) is QueueProbed:  # its number is one of the node that asks
+                continue
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
             if number & ~NO_REFUSAL_EXPECTED_BIT >= next_id and not _names_a_consumer(core, effect, number):
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
