@@ -44,6 +44,7 @@ from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.ordering import fair_order
 from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.state import id_pool, pooled_log
+from node.broker.queues.state.digest_log import IDS_PER_CHUNK
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import forgetting
 from node.control.jobs import Job
@@ -77,6 +78,7 @@ JOB_ITEM_LINES = 1_200
 """A job reads a message, and may route it and encode it again."""
 COMMAND_ITEM_BYTES = 16
 """Of a command that is no publish, so many bytes count as one item."""
+START = "a start"
 CHECKPOINT_CALLS = 50
 NODES_MAX = 5
 LEAP_MS = 60 * 86_400_000
@@ -169,7 +171,7 @@ def _copied_into(kept: list[Any], items: Iterable[Any]) -> Iterator[Any]:
 def _repeat(recording: Recording) -> None:
     machine = recording.blank()
     machine.version = recording.version
-    _check_steps("a start", machine, machine.restore_in_steps(recording.rows))
+    _check_steps(START, machine, machine.restore_in_steps(recording.rows))
     for number, (method, machine.version, arguments) in enumerate(recording.calls, 1):
         if steps := getattr(machine, method)(*arguments):
             items = _command_items(machine, *arguments[1:]) if arguments[1:] else 0
@@ -189,7 +191,7 @@ def _check_worst_moment(machine: Any, meta: ApplyContext) -> None:
     rewrite = Rewrite(GroupState(machine), meta.index)
     _check_steps("a rewrite", machine, rewrite.resume())
     rows = [(key[1:], value) for key, value in rewrite.rows if key[:1] == MACHINE_ROW_PREFIX]
-    _check_steps("a start", copy, copy.restore_in_steps(rows))
+    _check_steps(START, copy, copy.restore_in_steps(rows))
     for node in range(1, NODES_MAX + 1):
         _check_steps("the end of a node", copy, copy.origin_gone_in_steps(meta._replace(origin=node)))
     _check_steps("all timers", copy, copy.apply_in_steps(meta._replace(ts=meta.ts + LEAP_MS), b"", 0))
@@ -249,10 +251,16 @@ def _check_steps(what: str, machine: Any, steps: Steps[Any], command_items: int 
             long_steps.append((work.lines, after.moved_since(before), _place_of(steps)))
     for lines, moved, place in long_steps:
         lines_max = FIXED_LINES + ITEM_LINES * (STEP_ITEMS + command_items + moved)
-        lines_max += SCANNED_LINES * max(scanned, after.scanned)
+        lines_max += SCANNED_LINES * (max(scanned, after.scanned) + (what == START) * _ids_of_a_row(machine))
         if lines > lines_max:
             where = f"{what} of a {type(machine).__name__}, {place}"
             raise Violation("long step", f"{lines} of {lines_max} lines for {where}")
+
+
+def _ids_of_a_row(machine: Any) -> int:
+    """A start indexes the ids of one row in a step. The format sets their number, so a repeat cannot lower it."""
+    queues = machine.stored_queues().values() if isinstance(machine, QueueMachine) else ()
+    return IDS_PER_CHUNK * any(queue.dedup_window.log.end >= IDS_PER_CHUNK for queue in queues)
 
 
 def _place_of(steps: Any) -> str:
