@@ -23,7 +23,7 @@ class WillOutbox:
     """Invariant: the numbers in `due` ascend, up to `last_number` at most. Only clients in `pending` have waiters.
 
     Attributes:
-        pending: the number of each client's newest will in `due`.
+        pending: how many wills each client has in `due`.
         dirty, dirty_waiters: what has changed since the last checkpoint.
     """
 
@@ -41,7 +41,8 @@ class WillOutbox:
 
     def add(self, will: DueWill) -> None:
         self.due.append(will)
-        self.pending[will.vhost, will.client_id] = will.number
+        client = (will.vhost, will.client_id)
+        self.pending[client] = self.pending.get(client, 0) + 1
         self.dirty[will.number] = will
 
     def wait(self, client: ClientKey, request: WaitingRequest) -> None:
@@ -52,7 +53,7 @@ class WillOutbox:
         return islice(self.due, self._count_up_to(number), None)
 
     def remove(self, *, first_number: int, last_number: int) -> list[WaitingRequest]:
-        """Return the requests that need wait no longer. The wills of one client must leave in their order."""
+        """Return the requests that need wait no longer."""
         answered: list[WaitingRequest] = []
         kept_count, end = self._count_up_to(first_number - 1), self._count_up_to(last_number)
         self.due.rotate(-kept_count)
@@ -61,7 +62,8 @@ class WillOutbox:
             if self.dirty.pop(number, None) is None:  # otherwise it was never saved
                 self.dirty[number] = None
             client = (vhost, client_id)
-            if self.pending.get(client) == number:
+            self.pending[client] -= 1
+            if not self.pending[client]:
                 del self.pending[client]
                 if client in self.waiters:
                     answered += self.waiters.pop(client)

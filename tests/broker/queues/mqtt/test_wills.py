@@ -59,6 +59,14 @@ def test_request_waits_for_all_wills_of_its_client() -> None:
     assert shard.wills() == [(3, "d")]
 
 
+def test_request_waits_for_an_earlier_will_that_a_later_one_of_its_client_has_passed() -> None:
+    shard = Shard()
+    for client_id in "cc":
+        shard.close(shard.open(client_id, will=WILL))
+    assert shard.submit(mqtt.wills_done(2, first_number=2) + mqtt.await_will(8, VHOST, "c"), 2) == []
+    assert shard.submit(mqtt.wills_done(1)) == [(2, Reply(8, None))]
+
+
 def test_wills_leave_past_an_earlier_one() -> None:
     shard = Shard()
     for client_id in "cdef":
