@@ -443,11 +443,12 @@ def find_spillover_shards(roster: Roster, usage: Usage, able: Collection[int]) -
             continue  # the planner would spread it again
         # The fills change all the time, so a shard that is nearly as good will do.
         tolerance = min([shares.tolerance(each) / shares.capacity[each] for each in shares.holders(best)])
+        source_nodes = shares.holders(source)
         existing = [
             gid
             for gid, voters in shards.items()
-            if shares.holders(voters) & shares.holders(source)
-            == shares.holders(best) & shares.holders(source)
+            if name not in shares.holders(voters)
+            if len(shares.holders(voters) & source_nodes) == len(shares.holders(best) & source_nodes)
             if len(voters) == len(best) and {*voters} <= {*able}
             if shares.fill_of(voters) <= shares.fill_of(best) + tolerance / 2
             if colocated_pairs(roster, voters) <= colocated_pairs(roster, best)

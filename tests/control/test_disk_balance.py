@@ -204,9 +204,9 @@ def drawn(seed: int) -> Model:
     return model
 
 
-@pytest.mark.parametrize("seed", [197, 1392])
-def test_large_shard_and_spillover_shard_do_not_chase_each_other(seed: int) -> None:
-    """The planner alone moves the large one back and forth in the first cluster, and with the swaps in the second."""
+@pytest.mark.parametrize("seed", [197, 1392, 1957, 4453])
+def test_spillover_shard_and_other_shards_do_not_chase_each_other(seed: int) -> None:
+    """In the first two clusters a large shard could even out the votes. In the others, overfull nodes are equally full."""
     model = drawn(seed)
     assert model.received <= 2 * 3 * sum([each.size_bytes for each in model.backlogs])
 
