@@ -182,8 +182,11 @@ class Mqtt(Part):
         sim = self.run.world.machines[socket.node]
         if sim.process is None or sim.boot != socket.boot or sim.paused:
             return False
-        session = self.run.cluster.cores[socket.node].frontend._sessions.get(socket.conn)
-        return session is not None and not (session.core.closing or session.core.reading_paused)
+        frontend = self.run.cluster.cores[socket.node].frontend
+        session = frontend._sessions.get(socket.conn)
+        if session is None or not frontend._lease.is_valid:  # without a lease, it holds the input
+            return False
+        return not (session.core.closing or session.core.reading_paused)
 
     # -- liveness --------------------------------------------------------------------------------------
 
