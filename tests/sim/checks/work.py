@@ -71,8 +71,8 @@ SMALL_STEPS: tuple[tuple[Any, str, int], ...] = (
 FIXED_LINES = 2_700
 """For a step's own command or queue, whatever its size."""
 ITEM_LINES = 150
-RETURN_ITEMS = 2
-"""A message that comes back is sorted into a packed block, which takes about 250 lines."""
+RETURN_ITEMS = 3
+"""A message that comes back is sorted into a packed block, which takes up to 400 lines."""
 SCANNED_LINES = 15
 JOB_ITEM_LINES = 1_200
 """A job reads a message, and may route it and encode it again."""
