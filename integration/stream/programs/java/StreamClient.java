@@ -161,7 +161,11 @@ public class StreamClient {
     var producer = builder.name("writer").build();
     for (long first = 1; ; Thread.sleep(50)) {
       var answers = new ArrayList<CompletableFuture<Boolean>>();
-      for (int i = 0; i < BURST; i++) answers.add(sendNumber(producer, first + i));
+      for (int i = 0; i < BURST; i++) {
+        answers.add(sendNumber(producer, first + i));
+        // While it reconnects, a send fails at once. After a later id, its resend would count as a duplicate.
+        if (!answers.get(i).getNow(true)) break;
+      }
       if (answers.stream().allMatch(CompletableFuture::join)) {
         for (int i = 0; i < BURST; i++) System.out.println("confirmed: " + first++);
       }
