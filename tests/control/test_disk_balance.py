@@ -206,7 +206,7 @@ def drawn(seed: int) -> Model:
 
 @pytest.mark.parametrize("seed", [197, 1392, 1957, 4453])
 def test_spillover_shard_and_other_shards_do_not_chase_each_other(seed: int) -> None:
-    """First a large shard could even out the votes, twice. Then overfull nodes are equally full, twice."""
+    """In 197 and 1392 a large shard could even out the votes. In the others, overfull nodes are equally full."""
     model = drawn(seed)
     assert model.received <= 2 * 3 * sum([each.size_bytes for each in model.backlogs])
 

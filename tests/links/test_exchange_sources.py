@@ -87,18 +87,24 @@ def test_two_copies_stay_two_over_amqp10_if_their_id_is_an_application_property(
     assert len(site.there.take("out")) == 2
 
 
-@pytest.mark.parametrize("comes_by_shovel", [False, True])
-def test_two_copies_of_a_shovelled_copy_stay_two_where_a_delivery_adds_no_stamp(
-    site, monkeypatch, comes_by_shovel
-):
-    client = exchange(site.here, "a")
-    shovel(site, "out", "a", dest_queue="far")
+def shovelled_copy(site, client, monkeypatch):
+    """A copy goes to the exchange "a", and is taken from "far" without a new stamp."""
     site.here.queue("jobs").publish("jobs", b"job", headers=ID)
     client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
     site.wait(2)
     with monkeypatch.context() as as_rabbitmq:
         as_rabbitmq.setattr("node.session.channels.channel.places_of", lambda *_: ())
         (got,) = site.here.take("far")
+    return got
+
+
+@pytest.mark.parametrize("comes_by_shovel", [False, True])
+def test_two_copies_of_a_shovelled_copy_stay_two_where_a_delivery_adds_no_stamp(
+    site, monkeypatch, comes_by_shovel
+):
+    client = exchange(site.here, "a")
+    shovel(site, "out", "a", dest_queue="far")
+    got = shovelled_copy(site, client, monkeypatch)
     exchange(site.here, "back", *([] if comes_by_shovel else ["out"]))
     if comes_by_shovel:
         shovel(site, "back", "back", dest_queue="out")
@@ -112,12 +118,7 @@ def test_a_shovelled_copy_and_its_copy_to_the_original_address_stay_two(site, mo
     client = exchange(site.here, "a")
     exchange(site.here, "b", "far")
     shovel(site, "out", "a", dest_exchange="b")
-    site.here.queue("jobs").publish("jobs", b"job", headers=ID)
-    client.publish("", b"job", exchange="a", properties=site.here.take("jobs")[0].properties)
-    site.wait(2)
-    with monkeypatch.context() as as_rabbitmq:
-        as_rabbitmq.setattr("node.session.channels.channel.places_of", lambda *_: ())
-        (got,) = site.here.take("far")
+    got = shovelled_copy(site, client, monkeypatch)
     for name in ("a", "b"):
         exchange(site.here, name, "both")
     for name in ("b", "a") * 2:
