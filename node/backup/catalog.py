@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Set
 from typing import NamedTuple
 
-from node.backup.errors import BackupError, DamagedBackup, ObjectLocked
+from node.backup.errors import ArchivedFile, BackupError, DamagedBackup, ObjectLocked
 from node.backup.manifest import (
     ENCRYPTED_SUFFIX,
     MANIFEST_NAME_PATTERN,
@@ -41,11 +41,15 @@ class Catalog:
         self.next_number = newest + 1
 
     def manifest(self, backup_id: str) -> Manifest:
-        """Raises DamagedBackup or NewerFormat."""
+        """Raises DamagedBackup, ArchivedFile or NewerFormat."""
         data = self.target.read(manifest_name(backup_id))
         if data is None:
             raise DamagedBackup(f"{manifest_name(backup_id)} is missing")
         return decode(data, backup_id)
+
+    def is_archived(self, name: str) -> bool:
+        """See `Target.is_archived`."""
+        return name in self.files and self.target.is_archived(name, self.files[name])
 
     def choose(self, wanted: str) -> str:
         """The id that `wanted` stands for. A damaged backup is never passed over for an older one."""
@@ -69,7 +73,7 @@ class Catalog:
         """
         rivals: list[Manifest] = []
         for backup_id in reversed(self.ids):
-            with contextlib.suppress(DamagedBackup, NewerFormat):
+            with contextlib.suppress(DamagedBackup, ArchivedFile, NewerFormat):
                 manifest = self.manifest(backup_id)
                 if not any(_supersedes(newer, manifest) for newer in rivals):
                     rivals.append(manifest)
@@ -103,11 +107,15 @@ def _supersedes(newer: Manifest, older: Manifest) -> bool:
 
 
 class PruneResult(NamedTuple):
-    """Ids, newest first. `others` are of other lineages, and the store protects the `retained`."""
+    """Ids, newest first. `others` are of other lineages, and the store protects the `retained`.
+
+    The manifests of the `archived` cannot be read, so they may be of other lineages too.
+    """
 
     deleted: list[str]
     retained: list[str]
     others: list[str]
+    archived: list[str]
 
 
 def delete_old(target: Target, *, lineage: str, keep: int) -> PruneResult:
@@ -116,14 +124,19 @@ def delete_old(target: Target, *, lineage: str, keep: int) -> PruneResult:
     Backups of other lineages stay: the empty cluster that has replaced a lost one must not delete its backups.
     """
     catalog = Catalog(target)
-    pruned, kept = PruneResult([], [], []), 0
+    pruned, kept = PruneResult([], [], [], []), 0
     for backup_id in reversed(catalog.ids):
         is_expired = kept >= keep
-        with contextlib.suppress(DamagedBackup):
+        try:
             if catalog.manifest(backup_id).lineage != lineage:
                 pruned.others.append(backup_id)
                 continue
             kept += 1
+        except ArchivedFile:
+            pruned.archived.append(backup_id)
+            continue
+        except DamagedBackup:
+            pass  # it does not count, and expires with the backups around it
         if is_expired:
             is_deleted = _delete_unless_locked(target, manifest_name(backup_id))
             (pruned.deleted if is_deleted else pruned.retained).append(backup_id)
@@ -142,11 +155,11 @@ def delete_unused_parts(target: Target) -> None:
     """Delete the parts that no manifest lists. Needs the lock. Raises NewerFormat before it deletes anything."""
     catalog = Catalog(target)
     used: set[str] = set()
-    unknown_up_to = 0  # a damaged manifest may list any part that is not newer than itself
+    unknown_up_to = 0  # an unreadable manifest may list any part that is not newer than itself
     for backup_id in catalog.ids:
         try:
             used.update(part.name for part in catalog.manifest(backup_id).parts())
-        except DamagedBackup:
+        except (DamagedBackup, ArchivedFile):
             unknown_up_to = number_of(backup_id)
     for name in catalog.files:
         found = PART_NAME_PATTERN.fullmatch(name)

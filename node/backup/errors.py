@@ -9,6 +9,10 @@ class DamagedBackup(BackupError):
     """A file of a backup is missing, or is not what was written."""
 
 
+class ArchivedFile(BackupError):
+    """The store has moved a file to an archive, from which it must be retrieved before it can be read."""
+
+
 class ObjectLocked(BackupError):
     """A retention policy of the store forbids to delete or replace a file for now."""
 

@@ -12,10 +12,10 @@ from typing import Protocol
 import node
 from cluster.backup.stream import Entries, Header, LiveIndexes, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
-from node.backup.errors import BackupError, DamagedBackup, StreamDropped
+from node.backup.errors import ArchivedFile, BackupError, DamagedBackup, StreamDropped
 from node.backup.group_writer import GroupWriter, IncrementalBase, count_worth_keeping
 from node.backup.keys import name_of
-from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
+from node.backup.manifest import Group, Manifest, Part, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
 from node.backup.progress import ProgressReporter
 from node.backup.targets.target import Target
@@ -63,7 +63,7 @@ def take_backup(
             previous = None if is_full else _previous_manifest(catalog, keys, progress)
             try:
                 manifest = _copy_cut(source, catalog, previous, keys, progress)
-            except DamagedBackup as error:
+            except (DamagedBackup, ArchivedFile) as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
                 delete_unfinished(Catalog(target))
                 manifest = _copy_cut(source, catalog, None, keys, progress)
@@ -107,6 +107,9 @@ def _previous_manifest(
         except DamagedBackup as error:
             progress.note(f"backup {backup_id} is damaged: {error}; the new one does not need it")
             continue
+        except ArchivedFile as error:
+            progress.note(f"{error}, so this backup is a full one")
+            break
         if previous.recipients == recipients:
             return previous
         names = ", ".join(map(name_of, previous.recipients))
@@ -216,22 +219,31 @@ def _incremental_bases(
 
 
 def _incremental_base(catalog: Catalog, group: Group, progress: ProgressReporter) -> IncrementalBase:
-    """The parts of a group up to the first that is damaged, or not worth keeping. The node sends the rest again."""
-    reader, parts = PartReader(catalog.target), group.entries
+    """The parts of a group up to the first that is unusable, or not worth keeping. The node sends the rest again."""
+    parts = group.entries
     count = count_worth_keeping(parts) if parts and parts[0].is_encrypted else len(parts)
     for place, part in enumerate(parts[:count]):
-        if not part.etag or catalog.files.get(part.name) != (part.size_bytes, part.etag):
-            try:
-                reader.read(part)
-            except DamagedBackup as error:
-                progress.note(
-                    f"{error}: earlier backups that need it are damaged; the new one copies it again"
-                )
-                count = place
-                break
+        if flaw := _find_flaw(catalog, part):
+            progress.note(f"{flaw}; the new one copies it again")
+            count = place
+            break
         progress.advance(part.size_bytes)
     since = parts[count].first - 1 if count < len(parts) else group.index
     return IncrementalBase(since, parts[:count], tuple(index for index in group.lost if index <= since))
+
+
+def _find_flaw(catalog: Catalog, part: Part) -> str:
+    """Why a new backup cannot build on a part. Empty if it can."""
+    if catalog.is_archived(part.name):
+        return f"{part.name} is archived: earlier backups that need it must be retrieved before they are read"
+    listed = catalog.files.get(part.name)
+    is_unchanged = listed is not None and (listed.size_bytes, listed.etag) == (part.size_bytes, part.etag)
+    if not part.etag or not is_unchanged:
+        try:
+            PartReader(catalog.target).read(part)
+        except DamagedBackup as error:
+            return f"{error}: earlier backups that need it are damaged"
+    return ""
 
 
 def _store(records: Iterator[Record], writers: list[GroupWriter], progress: ProgressReporter) -> None:
@@ -255,13 +267,18 @@ def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Prog
 
 
 def _apply_retention(target: Target, lineage: str, keep: int, progress: ProgressReporter) -> None:
-    deleted, retained, others = delete_old(target, lineage=lineage, keep=keep)
+    deleted, retained, others, archived = delete_old(target, lineage=lineage, keep=keep)
     delete_unused_parts(target)
     if deleted:
         progress.note(f"deleted older backups: {', '.join(reversed(deleted))}")
     if retained:
         progress.note(
             f"the store's retention policy keeps {len(retained)} older backups: a later run deletes them"
+        )
+    if archived:
+        progress.note(
+            f"--keep leaves {len(archived)} backups alone whose manifests are archived, because they may be of "
+            "another cluster: limit the store's lifecycle rule to the folder parts/"
         )
     if others:
         progress.note(

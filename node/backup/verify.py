@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
-from node.backup.errors import BackupError, DamagedBackup
+from node.backup.errors import ArchivedFile, BackupError, DamagedBackup
 from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
@@ -82,9 +82,18 @@ def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[in
 
 
 def verify_files(target: Target, manifest: Manifest, progress: ProgressReporter, intact: Set[str]) -> None:
-    """Compare the files of a backup with their checksums, but for those named in `intact`. Raises DamagedBackup."""
+    """Compare the files of a backup with their checksums, but for those named in `intact`.
+
+    Raises DamagedBackup, or else ArchivedFile once all other files are compared.
+    """
     parts = [part for part in manifest.parts() if part.name not in intact]
     progress.begin("verifying", sum(part.size_bytes for part in parts))
     reader = PartReader(target, progress.advance)
+    archived = None
     for part in parts:
-        reader.read(part)
+        try:
+            reader.read(part)
+        except ArchivedFile as error:
+            archived = error
+    if archived is not None:
+        raise archived

@@ -11,7 +11,7 @@ from typing import Any
 
 from cluster.backup.stream import BackupFailed, Header, Position, Record, read_records
 from node.backup.catalog import LATEST, Catalog, delete_backup
-from node.backup.errors import BackupError, DamagedBackup, StreamDropped
+from node.backup.errors import ArchivedFile, BackupError, DamagedBackup, StreamDropped
 from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest, NewerFormat
 from node.backup.progress import ProgressReporter
@@ -37,6 +37,7 @@ COLUMNS = {
 }
 SHOWN_KEY_CHARACTERS = 12
 """The table shows so much of each public key."""
+SHOWN_FOLDERS_MAX = 4
 STREAM_IDLE_SUSPECT_S = 10.0
 """A stream that was not read for so long may have ended for that reason. Proxies commonly wait for 30 or 60 s."""
 
@@ -89,9 +90,8 @@ def _list(options: argparse.Namespace) -> None:
 def _backup_row(catalog: Catalog, backup_id: str) -> dict[str, Any]:
     try:
         manifest = catalog.manifest(backup_id)
-    except (DamagedBackup, NewerFormat) as error:
+    except (DamagedBackup, ArchivedFile, NewerFormat) as error:
         return {"id": backup_id, "error": str(error)}
-    missing = next((part.name for part in manifest.parts() if part.name not in catalog.files), None)
     return {
         "id": backup_id,
         "taken_at": manifest.taken_at,
@@ -105,8 +105,17 @@ def _backup_row(catalog: Catalog, backup_id: str) -> dict[str, Any]:
         "pause_ms": manifest.pause_ms,
         "written_by": manifest.written_by,
         "recipients": manifest.recipients,
-        "error": missing and f"{missing} is missing",
+        "error": _listed_flaw(catalog, manifest),
     }
+
+
+def _listed_flaw(catalog: Catalog, manifest: Manifest) -> str | None:
+    """What the listing of the target shows to be wrong with a backup."""
+    names = [part.name for part in manifest.parts()]
+    if missing := next((name for name in names if name not in catalog.files), None):
+        return f"{missing} is missing"
+    archived = next((name for name in names if catalog.files[name].archive), None)
+    return archived and f"{archived} is archived"
 
 
 def _verify(options: argparse.Namespace) -> None:
@@ -132,6 +141,11 @@ def _verify(options: argparse.Namespace) -> None:
                     result = f"all checksums match{_describe_undecrypted(manifest, identities)}"
         except DamagedBackup as error:
             failures.append(describe_damage(catalog, backup_id, error))
+        except ArchivedFile as error:
+            if backup_id == chosen:
+                failures.append(describe_archived(catalog, backup_id, error))
+            else:
+                print_note(f"backup {backup_id} is not verified: {error}")
         else:
             intact.update(part.name for part in manifest.parts())
             warn_of_lost_entries(manifest)
@@ -190,6 +204,22 @@ def describe_ambiguous_latest(catalog: Catalog) -> str:
 
 def describe_damage(catalog: Catalog, backup_id: str, error: DamagedBackup) -> str:
     return f"backup {backup_id} in {catalog.target} is damaged: {error}"
+
+
+def describe_archived(catalog: Catalog, backup_id: str, error: ArchivedFile) -> str:
+    """A retrieval takes hours, so the line tells of all files that need one, and not only of the first."""
+    try:
+        names = [part.name for part in catalog.manifest(backup_id).parts() if catalog.is_archived(part.name)]
+    except ArchivedFile:
+        cause = f"{error}, and so may be the files that it lists"
+    else:
+        folders = sorted({f"{name.rpartition('/')[0]}/" for name in names})
+        where = ", ".join(folders) if len(folders) <= SHOWN_FOLDERS_MAX else f"{folders[0]} to {folders[-1]}"
+        cause = f"the store has archived {len(names)} of its files, in {where}" if names else str(error)
+    return (
+        f"backup {backup_id} in {catalog.target} cannot be read: {cause}. Retrieve them with S3's RestoreObject, "
+        "wait until that has ended, which can take hours, and try again"
+    )
 
 
 def warn_of_unfinished(catalog: Catalog) -> None:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from node.backup.catalog import LATEST, Catalog
-from node.backup.errors import BackupError, DamagedBackup
+from node.backup.errors import ArchivedFile, BackupError, DamagedBackup
 from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
@@ -14,6 +14,7 @@ from node.backup.verify import BackupCounts, verify
 from node.cli.backup_keys import read_identities
 from node.cli.backups import (
     describe_ambiguous_latest,
+    describe_archived,
     describe_damage,
     describe_decryption,
     open_target_with_notes,
@@ -81,6 +82,8 @@ def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> 
     except DamagedBackup as error:
         advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
         raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
+    except ArchivedFile as error:
+        raise BackupError(describe_archived(catalog, backup_id, error)) from error
 
 
 def _restore_verified(config: Config, backup: VerifiedBackup) -> None:
@@ -97,6 +100,8 @@ def _restore_verified(config: Config, backup: VerifiedBackup) -> None:
             raise BackupError(str(error)) from error
         except DamagedBackup as error:
             raise BackupError(describe_damage(catalog, manifest.id, error)) from error
+        except ArchivedFile as error:
+            raise BackupError(describe_archived(catalog, manifest.id, error)) from error
     warn_of_lost_entries(manifest)
     decryption = describe_decryption(manifest, identities)
     print_line(f"restored backup {manifest.id} into {config.data}: {contents}{decryption}")

@@ -14,6 +14,7 @@ from botocore.loaders import create_loader
 
 from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
+from tests.backup.flaky_store import FlakyStore
 from tests.backup.s3_server import ABSENT, BUCKET, ISOLATION, find, s3_server
 
 _loader = cache(create_loader)
@@ -54,6 +55,16 @@ def s3_address(s3_variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) ->
     for name, value in s3_variables.items():
         monkeypatch.setenv(name, value)
     return f"s3://{BUCKET}/{secrets.token_hex(4)}/a b+ü&%~"
+
+
+@pytest.fixture
+def store(monkeypatch: pytest.MonkeyPatch) -> Iterator[FlakyStore]:
+    with FlakyStore() as store:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{store.server_port}")
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "a")
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "b")
+        yield store
+        store.shutdown()
 
 
 @pytest.fixture(params=["folder", "s3"])

@@ -41,6 +41,9 @@ class FlakyStore(ThreadingHTTPServer):
     Attributes:
         retention: the answer to a request that would delete or replace an object, if there is a policy.
         now_s: its clock.
+        classes: the storage class of each object that is not in STANDARD.
+        archived: the keys that cannot be read.
+        retrieved: the keys of which a copy can be read until it expires.
     """
 
     def __init__(self) -> None:
@@ -49,6 +52,9 @@ class FlakyStore(ThreadingHTTPServer):
         self.requests: list[Request] = []
         self.fault: Fault = lambda _, serve: serve()
         self.retention: Answer | None = None
+        self.classes: dict[str, str] = {}
+        self.archived: set[str] = set()
+        self.retrieved: set[str] = set()
         self.has_ranges = True
         self.now_s = 1_800_000_000
         threading.Thread(target=self.serve_forever, args=(0.01,), daemon=True).start()
@@ -79,19 +85,29 @@ class FlakyStore(ThreadingHTTPServer):
         if request.method == "DELETE":
             del self.objects[key]
             return Answer(204)
-        data, etag = self.objects[key][0], ("ETag", self._etag(key))
+        return self._get(request, headers)
+
+    def _get(self, request: Request, headers: Any) -> Answer:
+        key = request.key
+        data, described = self.objects[key][0], [("ETag", self._etag(key))]
+        if key in self.retrieved:
+            expiry = 'ongoing-request="false", expiry-date="Fri, 01 Jan 2100 00:00:00 GMT"'
+            described.append(("x-amz-restore", expiry))
+        elif key in self.archived:
+            return error(403, "InvalidObjectState")
         if not request.range or not self.has_ranges:
-            return Answer(200, data, (etag,))
-        if headers["If-Match"] not in (None, etag[1]):
+            return Answer(200, data, tuple(described))
+        if headers["If-Match"] not in (None, self._etag(key)):
             return error(412, "PreconditionFailed")
-        first = int(request.range.removeprefix("bytes=").removesuffix("-"))
-        return Answer(
-            206, data[first:], (etag, ("Content-Range", f"bytes {first}-{len(data) - 1}/{len(data)}"))
-        )
+        first, _, last = request.range.removeprefix("bytes=").partition("-")
+        end = int(last) + 1 if last else len(data)
+        described.append(("Content-Range", f"bytes {first}-{end - 1}/{len(data)}"))
+        return Answer(206, data[int(first) : end], tuple(described))
 
     def _list(self, prefix: str) -> Answer:
         items = "".join(
             f"<Contents><Key>{key}</Key><Size>{len(data)}</Size><ETag>{self._etag(key)}</ETag>"
+            f"<StorageClass>{self.classes.get(key, 'STANDARD')}</StorageClass>"
             f"<LastModified>{datetime.fromtimestamp(time_s, UTC).isoformat()}</LastModified></Contents>"
             for key, (data, time_s) in sorted(self.objects.items())
             if key.startswith(prefix)

@@ -51,6 +51,9 @@ class Folder:
             except FileNotFoundError:
                 return None
 
+    def is_archived(self, name: str, listed: StoredFile) -> bool:  # noqa: ARG002  # a folder has no archive
+        return False
+
     def write(self, name: str, data: bytes) -> StoredFile:
         file, unfinished = self._path / name, self._path / UNFINISHED_FILE
         with self._translate_errors():

@@ -33,6 +33,9 @@ class S3Prefix:
     def read(self, name: str) -> bytes | None:
         return self._objects.read(name)
 
+    def is_archived(self, name: str, listed: StoredFile) -> bool:
+        return bool(listed.archive) or (listed.may_be_archived and self._objects.probe_archived(name))
+
     def write(self, name: str, data: bytes) -> StoredFile:
         return self._leased_objects().write(name, data)
 

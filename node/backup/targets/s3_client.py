@@ -14,7 +14,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
-from node.backup.errors import BackupError, ObjectLocked
+from node.backup.errors import ArchivedFile, BackupError, ObjectLocked
 from node.backup.targets.retries import TransientFailure, UnknownHost
 from node.config.settings import ConfigError
 
@@ -95,7 +95,7 @@ def _refuse_web_page(response_dict: dict[str, Any] | None, **_: object) -> None:
 
 @contextlib.contextmanager
 def translate_errors(address: str) -> Iterator[None]:
-    """Raises BackupError, TransientFailure or ObjectLocked for whatever a request about `address` raises."""
+    """Raises BackupError, or one of its subclasses, for whatever a request about `address` raises."""
     try:
         yield
     except ClientError as error:
@@ -115,6 +115,8 @@ def status_of(error: Exception) -> int:
 
 def _translate_client_error(address: str, error: ClientError) -> BackupError:
     code, message = (str(error.response.get("Error", {}).get(key) or "") for key in ("Code", "Message"))
+    if code == "InvalidObjectState":
+        return ArchivedFile(f"{address} is archived")
     status = status_of(error)
     is_transient = code in _TRANSIENT_CODES or (
         status in _TRANSIENT_STATUSES and code not in _PERMANENT_CODES

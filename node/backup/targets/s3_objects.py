@@ -12,12 +12,15 @@ from datetime import datetime
 from functools import partial
 from typing import Any, NamedTuple
 
-from node.backup.errors import BackupError, ObjectLocked
+from node.backup.errors import ArchivedFile, BackupError, ObjectLocked
 from node.backup.targets.retries import Retries, TransientFailure
 from node.backup.targets.s3_client import ENDPOINT_HINT, status_of, translate_errors
 from node.backup.targets.target import StoredFile
 
 CHUNK_BYTES = 64 << 10
+_ARCHIVE_CLASSES = {"GLACIER", "DEEP_ARCHIVE"}
+_ONLINE_CLASSES = {"", "STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "GLACIER_IR"}
+"""Any other class may hide an archive: INTELLIGENT_TIERING does, and other stores have names of their own."""
 
 
 class ListedObject(NamedTuple):
@@ -50,8 +53,7 @@ class Objects:
         while True:
             page = self.retries.run(partial(self._list_page, folder, position))
             for item in page.get("Contents", ()):
-                stored = StoredFile(item["Size"], _etag(item))
-                yield ListedObject(item["Key"].removeprefix(self.prefix), stored, item["LastModified"])
+                yield ListedObject(item["Key"].removeprefix(self.prefix), _stored(item), item["LastModified"])
             if not page.get("IsTruncated"):
                 return
             token = page.get("NextContinuationToken")
@@ -80,6 +82,19 @@ class Objects:
         except TransientFailure as error:
             error.has_advanced = download.has_advanced()
             raise
+
+    def probe_archived(self, name: str) -> bool:
+        """Ask for the first byte. Unlike a HEAD, that is an access, so Intelligent-Tiering keeps the object online."""
+        try:
+            return self.retries.run(partial(self._is_retrieved_copy, name))
+        except ArchivedFile:
+            return True
+
+    def _is_retrieved_copy(self, name: str) -> bool:
+        with translate_errors(f"{self}/{name}"):
+            reply = self.client.get_object(Bucket=self.bucket, Key=self.prefix + name, Range="bytes=0-0")
+            reply["Body"].close()
+        return "expiry-date" in reply.get("Restore", "")
 
     def write(self, name: str, data: bytes) -> StoredFile:
         try:
@@ -156,6 +171,13 @@ class _Download:
             max(self._received_bytes_peak, len(self._data)),
         )
         return self._received_bytes_peak > before
+
+
+def _stored(item: Any) -> StoredFile:
+    storage_class = item.get("StorageClass") or ""
+    if storage_class in _ARCHIVE_CLASSES:
+        return StoredFile(item["Size"], _etag(item), archive=storage_class)
+    return StoredFile(item["Size"], _etag(item), may_be_archived=storage_class not in _ONLINE_CLASSES)
 
 
 def _etag(described: Any) -> str:

@@ -10,10 +10,14 @@ class StoredFile(NamedTuple):
 
     Args:
         etag: changes whenever the content does. Empty if the target does not guard the content.
+        archive: its storage class, if that is an archive. A copy that was retrieved from there expires.
+        may_be_archived: its storage class does not tell; see `Target.is_archived`.
     """
 
     size_bytes: int
     etag: str
+    archive: str = ""
+    may_be_archived: bool = False
 
 
 class Target(Protocol):
@@ -29,7 +33,10 @@ class Target(Protocol):
         """All files but the lock. A target that does not exist yet has none."""
 
     def read(self, name: str) -> bytes | None:
-        """None if there is no such file."""
+        """None if there is no such file. Raises ArchivedFile."""
+
+    def is_archived(self, name: str, listed: StoredFile) -> bool:
+        """Whether a file cannot be read, or only until a retrieved copy expires."""
 
     def write(self, name: str, data: bytes) -> StoredFile:
         """Create a file, atomically and durably."""
