@@ -92,6 +92,26 @@ def add_context_completer(argument: argparse.Action) -> None:
     argument.completer = lambda **_: context_names()  # type: ignore[attr-defined]  # where argcomplete looks for it
 
 
+def allow_empty(argument: argparse.Action) -> argparse.Action:
+    """Let the parser take the empty text. Its help must say what that means, and it must not mean "all"."""
+    vars(argument)["may_be_empty"] = True
+    return argument
+
+
+def may_be_empty(argument: argparse.Action) -> bool:
+    return hasattr(argument, "may_be_empty")
+
+
+def allow_override(option: argparse.Action) -> argparse.Action:
+    """Let the parser take an option with one value again. The last one counts."""
+    vars(option)["may_be_overridden"] = True
+    return option
+
+
+def may_be_overridden(option: argparse.Action) -> bool:
+    return hasattr(option, "may_be_overridden")
+
+
 def format_example(parser: argparse.ArgumentParser, arguments: str) -> str:
     return f"example:\n  {parser.prog} {arguments}".rstrip()
 
@@ -148,12 +168,34 @@ def add_json(parser: argparse.ArgumentParser) -> None:
 
 def add_name_value_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
     """Add an argument or an option that takes `name=value`, any number of times."""
-    if name.startswith("-"):
-        parser.add_argument(
-            name, type=parse_name_value, action="append", default=[], metavar="NAME=VALUE", help=text
-        )
-    else:
-        parser.add_argument(name, type=parse_name_value, nargs="+", metavar="NAME=VALUE", help=text)
+    nargs = None if name.startswith("-") else "+"
+    parser.add_argument(
+        name,
+        type=parse_name_value,
+        action=_AddPairs,
+        nargs=nargs,
+        default=[],
+        metavar="NAME=VALUE",
+        help=text,
+    )
+
+
+class _AddPairs(argparse.Action):
+    """Collects the pairs in a list, and refuses a second value for a name."""
+
+    def __call__(
+        self,
+        _parser: argparse.ArgumentParser,
+        options: argparse.Namespace,
+        given: Any,
+        _option: str | None = None,
+    ) -> None:
+        pairs = dict(getattr(options, self.dest))
+        for name, value in given if self.nargs else [given]:
+            if name in pairs:
+                raise argparse.ArgumentError(self, f"{name} is given twice, but it takes one value")
+            pairs[name] = value
+        setattr(options, self.dest, list(pairs.items()))
 
 
 def parse_name_value(text: str) -> tuple[str, Any]:

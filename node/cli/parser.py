@@ -1,4 +1,8 @@
-"""The parser of `warren` and of each subcommand: an error is one line, and names what a mistyped word may mean."""
+"""The parser of `warren` and of each subcommand: an error is one line, and names what a mistyped word may mean.
+
+A script's unset variable or a second option must not change what a command acts on. So the parser refuses an empty
+value and a repeated option, unless the argument is marked by `allow_empty` or `allow_override`.
+"""
 
 import argparse
 import re
@@ -7,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 from typing import Any, NoReturn
 
-from node.cli.arguments import Commands
+from node.cli.arguments import Commands, may_be_empty, may_be_overridden
 from node.cli.output import printable, without_passwords
 from node.cli.suggestions import CommandTree, closest, suggest_commands, suggest_option
 
@@ -22,6 +26,9 @@ class Parser(argparse.ArgumentParser):
     """An error is explained by the parser of the last subcommand that was understood."""
 
     _command_line: Sequence[str] = ()
+    _parent: "Parser | None" = None
+    _given: set[str]
+    """The options of the line so far, which the parsers of all its words share."""
 
     def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
         try:
@@ -31,6 +38,9 @@ class Parser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """A command may supply a subcommand that the user has left out, which argparse cannot do."""
+        self._given = set() if self._parent is None else self._parent._given
+        for command in self._commands().values():
+            command._parent = self
         imply_command = self.get_default("imply_command")
         self._command_line = imply_command(args) if imply_command else args
         try:
@@ -54,6 +64,18 @@ class Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         self._check_options(self._command_line)
         self._refuse(message)
+
+    def _get_values(self, action: argparse.Action, words: list[str]) -> Any:
+        if isinstance(action, argparse._SubParsersAction):
+            return super()._get_values(action, words)
+        name = action.option_strings[0] if action.option_strings else str(action.metavar or action.dest)
+        if "" in words and not may_be_empty(action):
+            self._refuse(f"{name} is empty, so nothing was done: give it a value")
+        if action.option_strings and isinstance(action, argparse._StoreAction):
+            if name in self._given and not may_be_overridden(action):
+                self._refuse(f"{name} is given twice, so nothing was done: it takes one value")
+            self._given.add(name)
+        return super()._get_values(action, words)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         if isinstance(action, argparse._SubParsersAction) and value not in action.choices:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NoReturn
 
+from node.cli.arguments import allow_empty, allow_override
 from node.config.sections import settings_by_section
 from node.config.settings import ALIASES, RETIRED, SECRETS, Config, setting_names
 
@@ -31,7 +32,9 @@ def add_settings(parser: argparse.ArgumentParser, *, shown: Collection[str] = ()
     for texts in sections.values():
         for name, text in texts.items():
             text_shown = text.replace("%", "%%") if name in shown else argparse.SUPPRESS
-            common.add_argument(_flag(name), dest=f"setting_{name}", metavar="VALUE", help=text_shown)
+            flag = common.add_argument(_flag(name), dest=f"setting_{name}", metavar="VALUE", help=text_shown)
+            # Settings come in layers, of which the last counts, and the empty text switches many of them off.
+            allow_override(allow_empty(flag))
     if shown:
         parser.formatter_class = _VerbatimEpilog
         parser.epilog = "\n".join(_index(sections, without=shown))

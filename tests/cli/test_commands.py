@@ -424,15 +424,6 @@ def test_place_in_a_stream_reaches_the_node(
     assert printed in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("scope", [[""], ["--all", "--vhost", ""]])
-def test_an_empty_name_does_not_widen_what_is_forgotten(
-    peer: type[Peer], capsys: pytest.CaptureFixture[str], scope: list[str]
-) -> None:
-    peer.responses = [(200, '{"forgotten": 2}')]
-    assert main(["streams", "forget-offsets", *scope, "--before", "now"]) != 0
-    assert not peer.requests and "is empty" in capsys.readouterr().err
-
-
 def test_busy_keys_are_listed_with_and_without_a_holder(
     peer: type[Peer], capsys: pytest.CaptureFixture[str]
 ) -> None:

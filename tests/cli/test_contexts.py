@@ -280,7 +280,7 @@ def test_tls_files_serve_their_context_only(run: Run, tmp_path: Path) -> None:
         ("context use a", "there is no context 'a'"),
         ("context delete ../current-context", "there is no context of that name"),
         ("users --context http://a:s3cr@b", "--context: there is no context of that name"),
-        ("users --context=", "--context: there is no context of that name"),
+        ("users --context=", "--context is empty"),
         ("--context a completion bash", "--context: this command asks no cluster"),
     ],
 )

@@ -3,7 +3,14 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_name_completer, add_name_value_pairs
+from node.cli.arguments import (
+    Commands,
+    add_command,
+    add_group,
+    add_name_completer,
+    add_name_value_pairs,
+    allow_empty,
+)
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
 from node.cli.watching import add_watch_options, watch
@@ -75,7 +82,7 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _watch(api: ApiClient, options: argparse.Namespace) -> None:
-    path = ("exchanges", options.vhost or "/", options.exchange or "amq.default", "tap")
+    path = ("exchanges", options.vhost or "/", options.exchange, "tap")
     watch(api, options, path, {"routing_key": options.key}, what=f"exchange {options.exchange}")
 
 
@@ -90,7 +97,7 @@ def add_bindings(commands: Commands) -> None:
         add_name_completer(parser.add_argument("exchange", help="where the messages come from"), "exchanges")
         add_name_completer(parser.add_argument("destination", help="the queue that gets them"), "queues")
         parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")
-        parser.add_argument("--key", default="", help="routing key or pattern (empty)")
+        allow_empty(parser.add_argument("--key", default="", help="routing key or pattern (empty)"))
         add_name_value_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
 
 

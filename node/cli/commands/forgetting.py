@@ -5,7 +5,6 @@ from functools import partial
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_name_completer
-from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line
 from node.cli.times import TIME_HELP, parse_time_ms
 
@@ -42,8 +41,6 @@ def _add_scope(parser: argparse.ArgumentParser, kind: str) -> None:
 
 
 def _forget(resource: str, noun: str, api: ApiClient, options: argparse.Namespace) -> None:
-    if "" in (options.name, options.vhost):  # the API would take the path for that of the wider scope
-        raise RequestError("a name is empty: give it, or use --all without it")
     path = [options.vhost or "/", options.name] if not options.all else [options.vhost] * bool(options.vhost)
     query = {"before_ms": str(options.before)} if "before" in options else {}
     print_line(f"{format_count(api.delete(resource, *path, **query)['forgotten'], noun)} forgotten")

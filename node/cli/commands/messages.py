@@ -18,6 +18,7 @@ from node.cli.arguments import (
     add_json,
     add_name_completer,
     add_name_value_pairs,
+    allow_empty,
     count,
 )
 from node.cli.http_client import RequestError
@@ -36,9 +37,10 @@ def add_messages(commands: Commands) -> None:
         commands, "publish", _publish, "send a message to a queue", 'orders "two cups"', has_vhost=True
     )
     add_name_completer(
-        publish.add_argument("queue", help="the queue; with --exchange, the routing key"), "queues"
+        allow_empty(publish.add_argument("queue", help="the queue; with --exchange, the routing key")),
+        "queues",
     )
-    publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
+    allow_empty(publish.add_argument("text", nargs="?", help="the message (default: all of standard input)"))
     exchange = publish.add_argument(
         "--exchange", default=DEFAULT_EXCHANGE, metavar="NAME", help="send to this exchange instead"
     )

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_list_command, count
+from node.cli.arguments import Commands, add_command, add_list_command, allow_empty, count
 from node.cli.commands.mosquitto import add_import
 from node.cli.listing import show_fields
 from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
@@ -56,7 +56,7 @@ def add_mqtt(commands: Commands) -> None:
         group, "publish", _publish, "send a message to a topic", "home/hall/lamp on --retain", has_vhost=True
     )
     publish.add_argument("topic", help="the topic, with slashes")
-    publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
+    allow_empty(publish.add_argument("text", nargs="?", help="the message (default: all of standard input)"))
     publish.add_argument("--qos", type=int, choices=(0, 1, 2), default=1, help="quality of service (1)")
     publish.add_argument("--retain", action="store_true", help="keep it for later subscribers")
     publish.add_argument(

@@ -7,7 +7,7 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.arguments import CommandHandler, Commands, add_command, add_name_value_pairs
+from node.cli.arguments import CommandHandler, Commands, add_command, add_name_value_pairs, allow_empty
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.config.textfile import TextError, read_secret_file
@@ -26,9 +26,13 @@ def add_create_commands(group: Commands) -> None:
         _add_uris(shovel, f"--{end}", f"broker of the {noun} (default: this virtual host)", is_required=False)
         one_of = shovel.add_mutually_exclusive_group(required=end == "from")
         one_of.add_argument(f"--{end}-queue", metavar="NAME", help=f"queue that is the {noun}")
-        one_of.add_argument(f"--{end}-exchange", metavar="NAME", help=f"exchange that is the {noun}")
+        exchange = one_of.add_argument(
+            f"--{end}-exchange", metavar="NAME", help=f"exchange that is the {noun}"
+        )
+        if end == "to":
+            allow_empty(exchange).help = f"{exchange.help}; '' is the default exchange"
         one_of.add_argument(f"--{end}-address", metavar="ADDRESS", help=f"the {noun}, over AMQP 1.0")
-        shovel.add_argument(f"--{end}-key", metavar="KEY", help=f"{key} at that exchange")
+        allow_empty(shovel.add_argument(f"--{end}-key", metavar="KEY", help=f"{key} at that exchange"))
     shovel.add_argument("--once", action="store_true", help="move what waits now, then delete the shovel")
     upstream = _add_create_command(
         group, "upstream", _add_upstream, "add an upstream, from which policies federate queues and exchanges",
@@ -47,8 +51,14 @@ def add_create_commands(group: Commands) -> None:
     bridge.add_argument(
         "--qos", type=int, choices=(0, 1, 2), default=1, help="highest QoS of these topics (1)"
     )
-    bridge.add_argument("--local-prefix", metavar="PREFIX", help="what these topics begin with here")
-    bridge.add_argument("--remote-prefix", metavar="PREFIX", help="what they begin with at the other broker")
+    allow_empty(
+        bridge.add_argument("--local-prefix", metavar="PREFIX", help="what these topics begin with here")
+    )
+    allow_empty(
+        bridge.add_argument(
+            "--remote-prefix", metavar="PREFIX", help="what they begin with at the other broker"
+        )
+    )
     for parser in (shovel, upstream, bridge):
         add_name_value_pairs(parser, "--set", "further key of its parameter, such as reconnect-delay=5s")
         parser.add_argument("--replace", action="store_true", help="if it exists, replace all its settings")

@@ -3,7 +3,7 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_name_argument
+from node.cli.arguments import Commands, add_command, add_group, add_name_argument, allow_empty
 from node.cli.changes import make_change_command
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
@@ -24,10 +24,18 @@ def add_permissions(commands: Commands) -> None:
         group, "set", _set, "set which queues and exchanges a user may use, by patterns",
         'anna --read ".*" --write "^orders"', has_vhost=True, of="user",
     )  # fmt: skip
-    set_.add_argument("--configure", metavar="PATTERN", help="may declare and delete these (none)")
-    set_.add_argument("--write", metavar="PATTERN", help="may publish to these, and bind them (none)")
-    set_.add_argument(
-        "--read", metavar="PATTERN", help="may consume these, bind to them, and purge all but streams (none)"
+    allow_empty(
+        set_.add_argument("--configure", metavar="PATTERN", help="may declare and delete these (none)")
+    )
+    allow_empty(
+        set_.add_argument("--write", metavar="PATTERN", help="may publish to these, and bind them (none)")
+    )
+    allow_empty(
+        set_.add_argument(
+            "--read",
+            metavar="PATTERN",
+            help="may consume these, bind to them, and purge all but streams (none)",
+        )
     )
     add_command(
         group, "clear", _CLEAR_COMMAND, "revoke a user's access to a virtual host",
@@ -50,8 +58,8 @@ def _add_topic_commands(commands: Commands) -> None:
         "anna", has_vhost=True, of="user",
     )  # fmt: skip
     add_name_argument(set_, "exchange")
-    set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")
-    set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)")
+    allow_empty(set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)"))
+    allow_empty(set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)"))
 
 
 def _patterns(options: argparse.Namespace, *names: str) -> dict[str, str]:

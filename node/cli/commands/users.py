@@ -3,7 +3,7 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group
+from node.cli.arguments import Commands, add_command, add_group, allow_empty
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.cli.passwords import read_password
@@ -22,7 +22,11 @@ def add_users(commands: Commands) -> None:
     )  # fmt: skip
     tags = f"{', '.join(TAGS)}; may be repeated"
     add.add_argument("--tag", action="append", default=[], help=tags)
-    change.add_argument("--tag", action="append", help=f"{tags}; the user keeps no others, and with '' none")
+    allow_empty(
+        change.add_argument(
+            "--tag", action="append", help=f"{tags}; the user keeps no others, and with '' none"
+        )
+    )
     for parser in (add, change):
         parser.add_argument(
             "--password", help="the password; others on this machine can see it while the command runs"

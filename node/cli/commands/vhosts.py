@@ -3,7 +3,7 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group
+from node.cli.arguments import Commands, add_command, add_group, allow_empty
 from node.cli.changes import make_change_command
 from node.cli.output import print_line
 
@@ -29,7 +29,7 @@ def add_vhosts(commands: Commands) -> None:
     group = add_group(commands, "vhosts", _COLUMNS, "list virtual hosts, or change them")
     add = add_command(group, "add", _add, "create a virtual host", "shop")
     add.add_argument("vhost", help="name of the virtual host")
-    add.add_argument("--description", default="", metavar="TEXT", help="what it is for")
+    allow_empty(add.add_argument("--description", default="", metavar="TEXT", help="what it is for"))
     for word, run, text in (
         ("delete", _DELETE_COMMAND, "delete a virtual host with all that is in it"),
         ("protect", _PROTECT_COMMAND, "protect a virtual host from deletion"),

@@ -136,7 +136,8 @@ def split_options(
     arguments: list[str], *, short: dict[str, str], switches: set[str]
 ) -> tuple[list[str], dict[str, str]]:
     """Words and options, which may stand anywhere. All options but `switches` have a value; `--` ends them."""
-    words, options, rest = [], {}, iter(arguments)
+    words, rest = [], iter(arguments)
+    options: dict[str, str] = {}
     for argument in rest:
         if argument == "--":
             words += list(rest)
@@ -148,7 +149,8 @@ def split_options(
             given = value if has_value else "true" if name in switches else next(rest, None)
             if given is None:
                 raise Failure(f"{argument} needs a value", EXIT_USAGE)
-            options[name] = given
+            if options.setdefault(name, given) != given:
+                raise Failure(f"--{name.replace('_', '-')} is given twice, with different values", EXIT_USAGE)
         else:
             words.append(argument)
     return words, options

@@ -19,6 +19,7 @@ from node.management.api.parsing.json_reader import (
     TooManyValues,
     read_json,
 )
+from node.management.api.parsing.models import ExactModel, Model
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.definitions.files import record_repeated_keys
@@ -127,9 +128,10 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
     elif len(raw) > ONE_SHOT_BYTES_MAX:
         bodies.weigh(http.content, user, raw, request.view.free_memory_bytes())
     repeated: list[str] = []
+    is_exact = issubclass(resource.inputs(request.method).body or Model, ExactModel)
     try:
         content = (
-            await read_json(raw, values_max, repeated.append if resource.is_bulk else None)
+            await read_json(raw, values_max, repeated.append if resource.is_bulk or is_exact else None)
             if raw and not raw.isspace()
             else None
         )
@@ -141,6 +143,8 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         return NO_JSON
     except TooManyValues as error:
         raise errors.ApiError(413, "bad_request", f"{error}{advice}") from None
+    if is_exact and repeated:
+        raise errors.bad_request(f"the field {repeated[0]!r} is given twice")
     record_repeated_keys(content, repeated)
     return content
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
 from node.broker.version import Behaviour
+from node.management.api.parsing.models import INPUTS_BY_HANDLER, Inputs
 from node.management.api.request import Tag
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import Listing
@@ -133,6 +134,10 @@ class Resource:
         """For the header Allow."""
         methods = [method for method in METHODS if hasattr(self, method.lower())]
         return ["HEAD", *methods, "OPTIONS"] if "GET" in methods else [*methods, "OPTIONS"]
+
+    def inputs(self, method: str) -> Inputs:
+        """What the handler of an allowed method has declared with `takes`."""
+        return INPUTS_BY_HANDLER.get(getattr(type(self), method.lower()), Inputs())
 
     def match(self, parts: Sequence[str]) -> dict[str, str] | None:
         """The path parameters; None if the path is not this resource's."""

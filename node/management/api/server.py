@@ -63,6 +63,8 @@ from node.session.access.token_scopes import TryLater
 CHALLENGE_HEADERS: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
 LIFT_TIME_LIMIT_KEY: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 """Lets a client send and read at any pace: an administrator's definitions or backup may cross a slow link."""
+COMMON_PARAMETERS: Final = ("encoded", "columns")
+"""The query parameters that every request takes."""
 NEEDS_TLS_TEXT: Final = (
     "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
     "use the port of the setting https, or a proxy that sends X-Forwarded-Proto: https"
@@ -136,6 +138,10 @@ class Api:
         request = ApiRequest(self._node, method, caller, login[1], address, names, http.query, http.headers)
         _require_tags(http, request, resource.read_tag if method == "GET" else resource.write_tag)
         changes.check_not_retired(caller)
+        if method != "GET":
+            _check_query(http, resource)
+        if method == "DELETE":
+            _check_last_name(http)
         # The body is read only after authorization.
         if resource.is_bulk:
             http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
@@ -215,6 +221,27 @@ def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
     is_exempt = request.method == "GET" and request.has_tag(Tag.ADMINISTRATOR)
     if tag is Tag.STANDBY and not (is_exempt or is_encrypted(http)):
         raise errors.not_allowed(NEEDS_TLS_TEXT)
+
+
+def _check_query(http: web.Request, resource: Resource) -> None:
+    """Raises 400 for a parameter that a change would ignore. It may be a condition, such as `if-empty`."""
+    model = resource.inputs(http.method).query
+    known = [] if model is None else model.field_names()
+    for name, value in http.query.items():
+        if name not in known and name not in COMMON_PARAMETERS:
+            others = f", only {', '.join(known)}" if known else ""
+            raise errors.bad_request(f"this request has no parameter {name!r}{others}")
+        if len(http.query.getall(name)) > 1:
+            raise errors.bad_request(f"the parameter {name} is given twice")
+        if not value:
+            raise errors.bad_request(f"the parameter {name} is empty")
+
+
+def _check_last_name(http: web.Request) -> None:
+    """Raises 400 if a trailing slash may stand before an empty name. Without that name, the path would delete more."""
+    path = http.rel_url.raw_path
+    if path.endswith("/") and (narrower := find([*_path_segments(path, http.query), ""])):
+        raise errors.bad_request(f"the {narrower[0].parts[-1].strip('{}')} at the end of the path is empty")
 
 
 async def _get_watched(request: ApiRequest, target: str, claim: Claim) -> web.Response:

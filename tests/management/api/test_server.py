@@ -226,3 +226,35 @@ def test_request_is_unanswered_if_the_node_takes_no_further_client() -> None:
     full = Listener(api_client.core.frontend, api_client.alone.turn, lambda _: None, 0)
     api_client.node = replace(api_client.node, accept=full.accept)
     assert api_client("PUT", "queues/%2F/q", {}).status == 503
+
+
+@pytest.mark.parametrize(
+    ("path", "reason"),
+    [
+        (
+            "queues/%2F/a%2Bb?if_empty=true",
+            "this request has no parameter 'if_empty', only if-unused, if-empty",
+        ),
+        ("queues/%2F/a%2Bb?if-empty=", "the parameter if-empty is empty"),
+        ("queues/%2F/a%2Bb?if-empty=false&if-empty=true", "the parameter if-empty is given twice"),
+        ("queues/%2F/a%2Bb/contents?dry_run=true", "this request has no parameter 'dry_run'"),
+        ("dedup-ids/%2F/", "the queue at the end of the path is empty"),
+        ("topic-permissions/%2F/mia/", "the exchange at the end of the path is empty"),
+    ],
+)
+def test_a_deletion_does_not_ignore_what_may_narrow_it(api: ApiDriver, path: str, reason: str) -> None:
+    answer = api("DELETE", path)
+    assert (answer.status, answer.json["reason"]) == (400, reason)
+    assert api("GET", "queues/%2F/a%2Bb").status == 200
+
+
+@pytest.mark.parametrize(
+    ("body", "reason"),
+    [
+        (b'{"name": ["n1"]}', "there is no field 'name', only names"),
+        (b'{"names": ["n1"], "names": []}', "the field 'names' is given twice"),
+    ],
+)
+def test_a_misspelt_or_repeated_field_does_not_mean_all(api: ApiDriver, body: bytes, reason: str) -> None:
+    answer = api("POST", "cluster/disks/shrink", body)
+    assert (answer.status, answer.json["reason"]) == (400, reason)

@@ -1,8 +1,8 @@
 """Pydantic models for request bodies and query strings. One model validates a request and describes it in OpenAPI.
 
 Validation is strict, except for the spellings that RabbitMQ accepts, which the types here list. Unknown keys are
-ignored: RabbitMQ's tools send some. A body may hold a million values, so lists and objects are checked by plain
-validators, which copy nothing and stop at the first error.
+ignored, except by an `ExactModel`: RabbitMQ's tools send some. A body may hold a million values, so lists and objects
+are checked by plain validators, which copy nothing and stop at the first error.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -42,6 +42,11 @@ class Model(BaseModel):
     """False: OpenAPI marks the body as required although each of its fields is optional."""
 
     @classmethod
+    def field_names(cls) -> list[str]:
+        """Its fields, as a request spells them."""
+        return [field.alias or name for name, field in cls.model_fields.items()]
+
+    @classmethod
     def parse(cls, values: Mapping[str, Any]) -> Self:
         """Raises 400 with all missing keys, in RabbitMQ's format, or else with the first invalid value."""
         try:
@@ -51,6 +56,8 @@ class Model(BaseModel):
         for problem in problems:
             if cause := problem.get("ctx", {}).get("error"):
                 drop_traceback(cause)
+        if unknown := [each["loc"][0] for each in problems if each["type"] == "extra_forbidden"]:
+            raise errors.bad_request(f"there is no field {unknown[0]!r}, only {', '.join(cls.field_names())}")
         if missing := [f"{{key_missing,{each['loc'][0]}}}" for each in problems if each["type"] == "missing"]:
             raise errors.bad_request(f"[{','.join(missing)}]")
         first = problems[0]
@@ -61,6 +68,12 @@ class Model(BaseModel):
             or _EXPECTED_BY_ERROR_TYPE.get(first["type"], "valid")
         )
         raise errors.bad_request(f"{first['loc'][0]} must be {expected}")
+
+
+class ExactModel(Model):
+    """A body that says what to destroy or to move. An unknown or repeated field is refused: it may be a condition."""
+
+    model_config = ConfigDict(extra="forbid")
 
 
 class Inputs(NamedTuple):

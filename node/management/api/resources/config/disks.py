@@ -8,14 +8,14 @@ from cluster.roster import node_name_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.version import Capability
 from node.management.api import errors
-from node.management.api.parsing.models import Model, takes
+from node.management.api.parsing.models import ExactModel, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.disks import DiskUse, ask_disks
 from node.management.scrubs import Scrub, ask_scrubs
 
 
-class DisksBody(Model):
+class DisksBody(ExactModel):
     names: list[str] = Field([], description="The nodes; all of them if there are none.")
 
 

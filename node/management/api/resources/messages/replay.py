@@ -12,7 +12,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.broker.version import Capability
 from node.management.api import errors
-from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
+from node.management.api.parsing.models import ExactModel, Flag, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import authorized_queue, change_messages
@@ -23,7 +23,7 @@ from node.management.stats.queue_reader import read_queues
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
 
-class ReplayBody(Model):
+class ReplayBody(ExactModel):
     since_ms: LongCount
     until_ms: LongCount | None = None
     dry_run: Flag = False

@@ -15,7 +15,7 @@ from node.broker.queues.moves.weights import OVERHEAD_BYTES
 from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, takes
+from node.management.api.parsing.models import Count, ExactModel, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.topology.queues import find_queue, find_queue_after_cutover
@@ -29,7 +29,7 @@ ROOM_ADVICE: Final = "consume or purge queues, or grow the disks"
 """New nodes need not help: the copy takes room on each node of the target shard, also on one that has the queue."""
 
 
-class Destination(Model):
+class Destination(ExactModel):
     shard: Count | None = Field(None, description="The shard to move it to.")
     beside: str | None = Field(None, alias="with", description="A queue whose shard it shall share.")
 

@@ -15,7 +15,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
 from node.broker.version import Capability
 from node.management.api import errors
-from node.management.api.parsing.models import LongCount, Model, check_unicode, takes
+from node.management.api.parsing.models import ExactModel, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import authorized_queue
@@ -58,7 +58,7 @@ class ReaderBody(Model):
     since_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
 
 
-class TruncateBody(Model):
+class TruncateBody(ExactModel):
     may_be_empty = False
     before_offset: SeekField = None
     before_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
