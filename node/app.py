@@ -30,11 +30,11 @@ from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.actions import NodeActions
 from node.management.administration import Administration
-from node.management.alarms.finding import Text
 from node.management.alarms.table import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.disks import DiskUse, answer_disk_use
+from node.management.finding import Text
 from node.management.http.server import AdminServer, build, build_metrics_app
 from node.management.memory_holders import MemoryHolders
 from node.management.queries import Queries

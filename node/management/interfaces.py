@@ -10,7 +10,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
 from node.broker.metadata.changes import Parts
-from node.management.alarms.finding import Subject
+from node.management.finding import Subject
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 

@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster.types import Query
 from node.control.memory_survey import Survey
-from node.management.alarms.finding import Finding, Text, join_with_commas, mention
+from node.management.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
 from node.management.view.node import NodeView
 from node.sizes import Holder, Sizes

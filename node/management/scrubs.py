@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from typing import Any, NamedTuple
 
 from cluster.types import Query
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.management.interfaces import Metric
 from node.management.processes import by_node
 from node.management.queries import Queries, read_row

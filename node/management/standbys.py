@@ -8,7 +8,7 @@ from node.broker.metadata.sites import Retirement, Standby
 from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.management.actions import NodeActions
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
 from node.management.view.node import NodeView

@@ -19,7 +19,7 @@ from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
 from cluster.transport.seeds import NO_ADDRESS_TEXT, NO_ANSWER_TEXT, Answers, Seed, Seeds
 from node.config.addresses import Address
 from node.config.settings import Config
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.runtime.address_book import advertised_address, is_loopback, source_ip
 from node.runtime.local_roster import LocalRoster
 from node.storage.data_directory import DirectoryHistory

@@ -17,8 +17,8 @@ from node.config.link_targets import LinkTargets
 from node.config.settings import Config
 from node.core import NodeCore
 from node.links.manager import TICK_MS, LinkManager, ManagerOptions, Report
-from node.management.alarms.finding import Finding
 from node.management.alarms.links import check_links
+from node.management.finding import Finding
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
 from node.runtime.protocols import internal_session_factory

@@ -23,8 +23,8 @@ from pathlib import Path
 from typing import Final
 
 from cluster.replication.group import Group
-from node.management.alarms.finding import Finding, Text
 from node.management.alarms.privacy import read_text
+from node.management.finding import Finding, Text
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.system.memory import CLEAR_SHARE, oom_kills, usable_bytes

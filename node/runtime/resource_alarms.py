@@ -12,7 +12,7 @@ from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
 from node.management.alarms.disk_advice import DiskAdvice
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.management.memory_holders import MemoryHolders
 from node.management.view.node import NodeView
 from node.runtime.out_of_memory import OomRecovery

@@ -50,7 +50,7 @@ def test_remedies_of_the_doctor(served: ApiDriver, options: list[str], capsys) -
     assert main(["doctor", *options]) == 1
     out = capsys.readouterr().out
     commands = [line for line in out.splitlines() if line.startswith("    warren ") and "delete" not in line]
-    assert [paste(f": {each.strip()}") for each in commands] == [[0]] * 3
+    assert [paste(f": {each.strip()}") for each in commands] == [[0]] * 2
     assert f"on this cluster, add {options[0]}" in out
 
 

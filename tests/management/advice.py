@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 
 Wait = Callable[[Callable[[], object]], object]
 """Lets time pass until a condition holds."""

@@ -11,9 +11,9 @@ import pytest
 
 from node.management.alarms import clients, replicas
 from node.management.alarms.disk_advice import _KINDS, DiskAdvice
-from node.management.alarms.finding import Finding, Text, mention
 from node.management.alarms.links import check_links
 from node.management.alarms.privacy import with_visible_alarms
+from node.management.finding import Finding, Text, mention
 from node.management.interfaces import AlarmStatus
 from node.management.memory_holders import NAME_SIZE_MAX, HolderUsage
 from node.management.stats.local import NodeInfo

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.management.alarms.finding import Text, mention
+from node.management.finding import Text, mention
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.system.memory import CLEAR_SHARE, is_out_of_memory

@@ -67,16 +67,16 @@ def _print_report(report: Item, cluster: SameCluster) -> None:
 
 def _print_findings(findings: list[Item], cluster: SameCluster) -> None:
     """Several findings can end by the same commands, which are printed once."""
-    item_by_commands: dict[tuple[str, ...], str] = {}
+    item_by_command: dict[str, str] = {}
     for each in findings:
         _print_wrapped(f"{each['item']}: {each['problem']}")
         _print_wrapped(each["remedy"], indent="  ")
-        commands = tuple(each["commands"])
-        if commands and commands in item_by_commands:
-            print_line(f"    (the commands under {item_by_commands[commands]} do this too)")
-        else:
-            item_by_commands[commands] = each["item"]
-            for command in commands:
+        if earlier := [item_by_command[line] for line in each["commands"] if line in item_by_command]:
+            share = "this" if len(earlier) == len(each["commands"]) else "a part of this"
+            print_line(f"    (the commands under {earlier[0]} do {share} too)")
+        for command in each["commands"]:
+            if command not in item_by_command:
+                item_by_command[command] = each["item"]
                 print_line(f"    {cluster.command(command)}")
         print_line("")
     if cluster.options and any("`warren " in each["remedy"] for each in findings):

@@ -9,6 +9,7 @@ from node.cli.http_client import RequestError
 from node.cli.moves import describe_move, moves_of, wait_for_moves
 from node.cli.output import Item, format_cell, print_line, print_note, show_json, table
 from node.cli.times import format_span
+from node.command_line import warren_command
 
 
 def add_members(commands: Commands) -> None:
@@ -126,7 +127,7 @@ def _check_kept_names(api: ApiClient, names: Sequence[str]) -> None:
     running = [each["name"] for each in cluster["members"] if each["is_up"] and each["state"] != "leaving"]
     others = [name for name in running if name not in names]
     if unknown and others:
-        command = api.same_cluster.command(f"warren drain {' '.join(others)}")
+        command = api.same_cluster.command(warren_command("drain", *others))
         raise RequestError(
             f"the cluster has no node {unknown[0]!r}, so nothing was changed: "
             f"correct the name, or use `{command}`"
@@ -139,8 +140,8 @@ def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
     def left_over(cluster: Item) -> list[Item]:
         return [member for member in cluster["members"] if member["id"] in draining]
 
-    words = " ".join(draining.values())
-    drain, undrain = [api.same_cluster.command(f"warren {verb} {words}") for verb in ("drain", "undrain")]
+    drain = api.same_cluster.command(warren_command("drain", *draining.values()))
+    undrain = api.same_cluster.command(warren_command("undrain", *draining.values()))
     cluster = wait_for_moves(
         api,
         lambda cluster: [member["move"] for member in left_over(cluster) if member["state"] == "leaving"],
@@ -171,7 +172,7 @@ def _replicas(api: ApiClient, options: argparse.Namespace) -> None:
         if options.no_wait:
             print_line(f"replicas: {wanted} wanted; `warren nodes` shows the progress")
             return
-        again = api.same_cluster.command(f"warren replicas {wanted}")
+        again = api.same_cluster.command(warren_command("replicas", str(wanted)))
         cluster = wait_for_moves(
             api,
             lambda cluster: [move for move in cluster["moves"] if move["kind"] == "rebalance"],

@@ -9,7 +9,7 @@ from cluster.replication.envelope import Health
 from cluster.roster import node_name_of
 from cluster.timeouts import FAILOVER_MS_MAX
 from node.management.alarms.context import AlarmContext
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 
 LEADERLESS_MS_MAX = FAILOVER_MS_MAX + 1_000
 """A group without a leader for this long is an alarm, not an election."""

@@ -7,7 +7,7 @@ from node.broker.queue_arguments import DEDUP_IDS_MAX
 from node.broker.queues.mqtt.evictions import NAMED_CLIENTS_MAX
 from node.broker.queues.mqtt.state import MqttState
 from node.management.alarms.context import AlarmContext
-from node.management.alarms.finding import Finding, Text, join_with_commas, mention
+from node.management.finding import Finding, Text, join_with_commas, mention
 from node.management.waiting_letters import Cause, explain, read_waiting
 
 FAULT_ALARM_MS, EVICTION_ALARM_MS = 3600 * 1000, 600_000

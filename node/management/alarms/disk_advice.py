@@ -1,14 +1,14 @@
 """Names what takes a node's disk although it waits for no consumer, each with the command that frees it."""
 
 import heapq
-import shlex
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.levels import read_queue_counts
 from node.broker.queues.machine import QueueMachine
-from node.management.alarms.finding import Text, join_with_commas, mention
+from node.command_line import warren_command
+from node.management.finding import Text, join_with_commas, mention
 from node.management.view.node import NodeView
 
 LISTED_QUEUES_MAX: Final = 3
@@ -21,7 +21,7 @@ class _UsageKind(NamedTuple):
     """Messages that neither consuming frees, nor purging a queue."""
 
     title: str
-    command: str
+    verb: str
     measure: Callable[[QueueMachine, int], int]
     unit: str = "messages"
 
@@ -71,7 +71,7 @@ class DiskAdvice:
     def _advise(self, kind: _UsageKind, queues: list[tuple[QueueMachine, int]]) -> Text:
         found = [(amount, uid) for machine, uid in queues if (amount := kind.measure(machine, uid))]
         named = [
-            _mention_command(kind.command, record) + f" ({amount:,} {kind.unit})"
+            _mention_command(kind.verb, record) + f" ({amount:,} {kind.unit})"
             for amount, uid in heapq.nlargest(LISTED_QUEUES_MAX, found)
             if (record := self._view.metadata.topology.queue_by_uid(uid)) is not None
         ]
@@ -79,7 +79,7 @@ class DiskAdvice:
         return f"; or {kind.title}: " + join_with_commas(named) + others if named else Text()
 
 
-def _mention_command(command: str, record: QueueRecord) -> Text:
-    vhost = [] if record.vhost == "/" else [f"--vhost={record.vhost}"]
-    arguments = shlex.join([*vhost, *(["--"] if record.name.startswith("-") else []), record.name])
-    return mention("queue", f"`warren {command} {arguments}`", vhost=record.vhost, name=record.name)
+def _mention_command(verb: str, record: QueueRecord) -> Text:
+    line = warren_command(verb, record.name, vhost=record.vhost)
+    phrase = f"`{line}`" if line else f"queue {record.name!r} of vhost {record.vhost!r}"
+    return mention("queue", phrase, vhost=record.vhost, name=record.name)

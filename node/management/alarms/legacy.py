@@ -6,7 +6,7 @@ import shlex
 from contextlib import suppress
 from typing import Final
 
-from node.management.alarms.finding import Text, mention
+from node.management.finding import Text, mention
 
 _QUOTED_STRING: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
 _VHOST_MENTION: Final = re.compile(

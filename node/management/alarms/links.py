@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from node.management.alarms.finding import Finding, mention
+from node.management.finding import Finding, mention
 
 STALLED_S_MAX: Final = 60
 """Longer than a failover, or the restart of another broker, with the backoff after it."""

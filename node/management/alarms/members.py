@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from cluster.roster import LeaveReason, Member, State
 from node.control.queue_moves.transfers import Activity
 from node.management.alarms.context import AlarmContext
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.management.processes import by_node
 from node.management.queue_moves import progress_of
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 from node.management.alarms import legacy
-from node.management.alarms.finding import Subject, Text
+from node.management.finding import Subject, Text
 from node.management.queries import read_row
 
 

@@ -10,7 +10,7 @@ from cluster.replication.envelope import Health
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import QueueRecord
 from node.management.alarms.context import AlarmContext
-from node.management.alarms.finding import Finding, Text, join_with_commas, mention
+from node.management.finding import Finding, Text, join_with_commas, mention
 
 SKEW_DURATION_MS_MAX = 5_000
 """A skew that lasts this long is a wrong clock, not a stalled node."""

@@ -14,7 +14,7 @@ from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health
 from node.management.alarms import availability, clients, members, replicas
 from node.management.alarms.context import AlarmContext
-from node.management.alarms.finding import Finding
+from node.management.finding import Finding
 from node.management.interfaces import AlarmStatus
 
 

@@ -80,11 +80,12 @@ def _override_line(override: Override) -> str:
         len(override.names) - 1,
     )
     subject = f"{override.kind} {name!r}{f' and {others:,} more' if others else ''}"
-    line = ". ".join(
-        filter(None, [f"{subject} in the virtual host {vhost!r}: {override.reason}", override.remedy])
-    )
-    whole = f"{line}: {' && '.join(override.commands)}"
-    return whole if override.commands and _fit_header(whole) == whole else _fit_header(line)
+    finding = override.finding
+    line = f"{subject} in the virtual host {vhost!r}: {finding.problem}"
+    if finding.remedy:
+        line += f". {finding.remedy}"
+    whole = f"{line}: {' && '.join(finding.commands)}"
+    return whole if finding.commands and _fit_header(whole) == whole else _fit_header(line)
 
 
 def _fit_header(text: str) -> str:

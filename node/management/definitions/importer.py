@@ -28,7 +28,9 @@ async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | 
         plan.outcome.warnings,
     )
     warnings += await map_cooperatively(
-        lambda each: Remark({"kind": each.kind, "vhost": each.vhost, "name": each.names[0]}, each.reason),
+        lambda each: Remark(
+            {"kind": each.kind, "vhost": each.vhost, "name": each.names[0]}, str(each.finding.problem)
+        ),
         plan.outcome.overridden,
     )
     await _log(warnings, "warning", logged_max)

@@ -5,7 +5,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from cluster.roster import State
-from node.management.doctor.results import Evidence, Problem, Result, list_some, on_nodes
+from node.command_line import warren_command
+from node.management.doctor.results import Evidence, Result, list_some, on_nodes
+from node.management.finding import Finding
 from node.system import file_descriptors
 
 NODES_MIN: Final = 3
@@ -29,32 +31,32 @@ def check_nodes(evidence: Evidence) -> Iterator[Result]:
         if each.state is State.ACTIVE
     }
     if evidence.silent:
-        yield Problem(
+        yield Finding(
             f"No answer has come from {list_some(evidence.silent)}.",
             "Start what is down, or repair the network. `warren status` says more.",
         )
     if len(hosts) < NODES_MIN:
-        yield Problem(
+        yield Finding(
             f"The cluster has only {list_some(hosts)}, and survives no failure.",
             f"Add nodes until there are {NODES_MIN}; see docs/operations/scaling.md.",
         )
     elif len(set(hosts.values())) < NODES_MIN:
-        yield Problem(
+        yield Finding(
             f"All nodes run on {list_some(map(repr, hosts.values()))}, so one machine can stop the cluster.",
             f"Run them on at least {NODES_MIN} machines. If they do, correct the setting host.",
         )
     if len(hosts) >= NODES_MIN > roster.replicas:
-        yield Problem(
+        yield Finding(
             f"The number of replicas is {roster.replicas}, so the shards survive no failure.",
             "Raise it:",
-            [f"warren replicas {NODES_MIN}"],
+            commands=[warren_command("replicas", str(NODES_MIN))],
         )
 
 
 def check_zones(evidence: Evidence) -> Iterator[Result]:
     members = evidence.view.cluster.roster.members.values()
     if nodes := list_some(each.profile.node_name for each in members if not each.profile.zone):
-        yield Problem(f"No zone is set on {nodes}.", "Set zone there, and restart one node at a time.")
+        yield Finding(f"No zone is set on {nodes}.", "Set zone there, and restart one node at a time.")
 
 
 def check_disks(evidence: Evidence) -> Iterator[Result]:

@@ -14,7 +14,8 @@ from node.management.doctor.account_survey import AccountSurvey, survey_accounts
 from node.management.doctor.checklist import CHECKLIST, OTHER_ALARMS, Item, Needs
 from node.management.doctor.process_facts import Checkup, ProcessFacts
 from node.management.doctor.queue_survey import survey_queues
-from node.management.doctor.results import Evidence, Problem, Result, Unknown, list_some
+from node.management.doctor.results import Evidence, Result, Unknown, list_some
+from node.management.finding import Finding
 from node.management.queries import read_row
 from node.management.stats.local import NodeInfo
 from node.system.cooperative import yield_if_due
@@ -72,7 +73,7 @@ def _gaps(evidence: Evidence, vhosts: list[str] | None) -> list[tuple[Needs, str
     return gaps
 
 
-def _alarms_by_item(evidence: Evidence) -> Mapping[str, list[Problem]]:
+def _alarms_by_item(evidence: Evidence) -> Mapping[str, list[Finding]]:
     """One problem for each alarm, in the words of the first node that has it."""
     items = {alarm: item.name for item in CHECKLIST for alarm in item.alarms}
     passing = {each.name for each in ALARMS if each.severity is Severity.INFO}
@@ -84,16 +85,17 @@ def _alarms_by_item(evidence: Evidence) -> Mapping[str, list[Problem]]:
     for alarm, texts in raised.items():
         if alarm not in passing:
             node, text = next(iter(texts.items()))
-            problem = Problem(f"The alarm {alarm} is raised on {list_some(texts)}.", f"{node} says: {text}")
+            problem = Finding(f"The alarm {alarm} is raised on {list_some(texts)}.", f"{node} says: {text}")
             problems[items.get(alarm, OTHER_ALARMS)].append(problem)
     return problems
 
 
 def _add_to(report: dict[str, list[Any]], item: Item, results: Sequence[Result], reasons: list[str]) -> None:
     for result in results:
-        report["findings" if isinstance(result, Problem) else "unknown"].append(
-            {"item": item.name, **result._asdict()}
-        )
+        if isinstance(result, Finding):
+            report["findings"].append({"item": item.name, **result.show()})
+        else:
+            report["unknown"].append({"item": item.name, "text": result.text})
     report["unchecked"] += [{"item": item.name, "reason": reason} for reason in reasons]
     if not results and not reasons:
         report["passed"].append(item.name)

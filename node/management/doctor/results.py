@@ -6,18 +6,11 @@ from typing import Any, Final, NamedTuple
 from node.management.doctor.account_survey import AccountSurvey
 from node.management.doctor.process_facts import ProcessFacts
 from node.management.doctor.queue_survey import QueueSurvey
+from node.management.finding import Finding
 from node.management.view.node import NodeView
 
 EXAMPLES_MAX: Final = 3
 """Names in one finding. The others are counted."""
-
-
-class Problem(NamedTuple):
-    """Following `remedy` ends it. `commands` are ready for a shell, and do that or a first part of it."""
-
-    problem: str
-    remedy: str
-    commands: Sequence[str] = ()
 
 
 class Unknown(NamedTuple):
@@ -26,7 +19,7 @@ class Unknown(NamedTuple):
     text: str
 
 
-Result = Problem | Unknown
+Result = Finding | Unknown
 
 
 class Evidence(NamedTuple):
@@ -61,7 +54,7 @@ def in_vhost(name: str, vhost: str) -> str:
     return repr(name) if vhost == "/" else f"{name!r} in {vhost!r}"
 
 
-def on_nodes(processes: Collection[ProcessFacts], problem: str, remedy: str) -> list[Problem]:
+def on_nodes(processes: Collection[ProcessFacts], problem: str, remedy: str) -> list[Finding]:
     """One problem for all of these processes, or none if there are none."""
     nodes = list_some(sorted(each.node for each in processes))
-    return [Problem(f"On {nodes}, {problem}", remedy)] if processes else []
+    return [Finding(f"On {nodes}, {problem}", remedy)] if processes else []

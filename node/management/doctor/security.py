@@ -3,27 +3,38 @@
 from collections.abc import Iterator
 from typing import Final
 
+from node.command_line import warren_command
 from node.management.doctor.applications import users_with
 from node.management.doctor.results import (
     EXAMPLES_MAX,
     Evidence,
-    Problem,
     Result,
     Unknown,
     in_vhost,
     list_some,
     on_nodes,
 )
+from node.management.finding import Finding
 
 _RESTART: Final = "and restart one node at a time."
 
 
 def check_guest(evidence: Evidence) -> Iterator[Result]:
-    if evidence.accounts.has_default_guest:
-        yield Problem(
-            "The user 'guest' has the password 'guest'.",
-            "Add an administrator with `warren users add NAME --tag administrator`, log in as that user, and run:",
-            ["warren users delete guest"],
+    if not evidence.accounts.has_default_guest:
+        return
+    problem = "The user 'guest' has the password 'guest'."
+    if len(evidence.view.metadata.links):
+        yield Finding(
+            problem,
+            "Deleting it would stop the links that it has set up. Give its clients users of their own, "
+            "and then change its password with `warren users change guest`.",
+        )
+    else:
+        yield Finding(
+            problem,
+            "Give its clients users of their own. Add an administrator with "
+            "`warren users add NAME --tag administrator`, log in as that user, and run:",
+            commands=[warren_command("users delete", "guest")],
         )
 
 
@@ -47,17 +58,17 @@ def check_proxy(evidence: Evidence) -> Iterator[Result]:
 def check_users(evidence: Evidence) -> Iterator[Result]:
     accounts = evidence.accounts
     if users := users_with(evidence, "has_tags"):
-        yield Problem(
+        yield Finding(
             f"Applications are connected as users with tags: {users}.",
             "Give each a user of its own without tags, with `warren users add` and `warren permissions set`.",
         )
     if accounts.unrestricted:
-        yield Problem(
+        yield Finding(
             f"Users without tags who may do anything in a virtual host: {_pairs(accounts.unrestricted)}.",
             "Narrow their patterns to the names that they need, with `warren permissions set`.",
         )
     if unlimited := accounts.unlimited_tenants:
-        yield Problem(
+        yield Finding(
             f"Applications use several virtual hosts, and these have no limits: {_names(unlimited)}.",
             "Set some, as in `warren limits set max-connections=1000 --vhost NAME`.",
         )

@@ -106,11 +106,11 @@ def _show_change(change: Change) -> dict[str, Any]:
 
 
 def _show_override(override: Override) -> dict[str, Any]:
-    shown = {name: getattr(override, name) for name in ("kind", "vhost", "names", "key", "reason")}
+    shown = {name: getattr(override, name) for name in ("kind", "vhost", "names", "key")}
     by = override.by and dict(zip(("source", "policy"), override.by, strict=True))
     policy = override.policy and {
         "priority": override.policy.priority,
         "apply-to": override.policy.apply_to,
         "definition": dict(override.policy.definition),
     }
-    return shown | {"by": by, "remedy": override.remedy, "commands": override.commands, "instead": policy}
+    return shown | override.finding.show("reason") | {"by": by, "instead": policy}

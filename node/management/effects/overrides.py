@@ -1,7 +1,7 @@
 """Where a policy or an argument would not be in force, what overrides it there, and what would work instead."""
 
 import json
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
@@ -11,9 +11,11 @@ from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS,
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import LIMIT_SORT_KEYS
+from node.errors import AmqpError
 from node.management.effects.proposal import Record, Touched, kind_of, noun_of, winner_of
-from node.management.effects.remedies import commands_to_set, outranking, policy_command
+from node.management.effects.remedies import commands_to_set, listable, outranking, policy_command, policy_for
 from node.management.effects.settings import Setting, is_same_value, profile_of, settings_in_force
+from node.management.finding import Finding
 
 VALUE_CHARS_MAX: Final = 80
 """In a sentence."""
@@ -33,27 +35,29 @@ class Override:
     """The queues, or the exchanges, for which something is not in force for the same reason.
 
     Args:
+        finding: its remedy is a sentence that introduces its commands, or says what else to do.
         key: the setting. None: a whole policy.
         by: the source and the policy that override it, as in a queue's settings. None: it cannot have an effect.
-        remedy: a sentence that introduces `commands`, or says what else to do.
         policy: what the commands would make of a hidden policy.
     """
 
     kind: str
     vhost: str
-    reason: str
+    finding: Finding
     key: str | None = None
     by: tuple[str, str | None] | None = None
     names: list[str] = field(default_factory=list)
-    remedy: str = ""
-    commands: list[str] = field(default_factory=list)
     policy: Policy | None = None
+
+    def advise(self, remedy: str, commands: Sequence[str] = ()) -> None:
+        self.finding = self.finding._replace(remedy=remedy, commands=commands)
 
 
 class _Hidden(NamedTuple):
     policy: Policy
     winner: Policy
     override: Override
+    example: Record
 
 
 @dataclass(slots=True)
@@ -91,12 +95,16 @@ class OverrideFinder:
 
     def finish(self) -> Iterator[Override]:
         """With their remedies, which may take a while each."""
-        for policy, winner, override in self._hidden:
-            _advise_outranking(override, policy, winner, self._reaches[policy])
-            yield override
+        for number, hidden in enumerate(self._hidden):
+            if number < REMEDIES_MAX:
+                _advise_on_hidden(hidden, self._reaches[hidden.policy])
+            yield hidden.override
+        # A queue's next remedy starts from its last one, which it would otherwise undo.
+        advised: dict[Hashable, Record] = {}
         for number, (override, record, value) in enumerate(self._examples):
             if number < REMEDIES_MAX:
-                _advise_setting(override, record, value)
+                identity = (override.kind, record.vhost, record.name)
+                advised[identity] = _advise_setting(override, advised.get(identity, record), value)
             yield override
         yield from (each for each in self._groups.values() if each.by is None)
 
@@ -117,7 +125,7 @@ class OverrideFinder:
             else:
                 winner = winner_of(record, policy)
                 reach.winners.add(winner.name)
-                if winner is policy:
+                if winner is policy or _repeats(winner, policy):
                     yield from self._examine_values(
                         touched, {key: policy.definition[key] for key in keys}, policy
                     )
@@ -141,7 +149,7 @@ class OverrideFinder:
         override = self._group(record, reason)
         if override.by is None:
             override.by = ("operator_policy" if winner.is_operator else "policy", winner.name)
-            self._hidden.append(_Hidden(policy, winner, override))
+            self._hidden.append(_Hidden(policy, winner, override, record))
         return override
 
     def _examine_values(
@@ -166,7 +174,9 @@ class OverrideFinder:
 
     def _group(self, record: Record, reason: str, key: str | None = None) -> Override:
         identity = (noun_of(record), record.vhost, reason)
-        return self._groups.setdefault(identity, Override(*identity, key))
+        return self._groups.setdefault(
+            identity, Override(noun_of(record), record.vhost, Finding(reason), key)
+        )
 
 
 def _unmet(touched: Touched, values: Arguments, policy: Policy | None) -> Iterator[tuple[str, Any, Setting]]:
@@ -201,31 +211,48 @@ def _is_new_loser(touched: Touched, name: str) -> bool:
     return now and not was
 
 
+def _repeats(winner: Policy, hidden: Policy) -> bool:
+    """It has been made to carry the keys of `hidden`, as a recommended policy does."""
+    return winner.priority > hidden.priority and hidden.definition.items() <= winner.definition.items()
+
+
 def _is_meant_for(key: str, record: Record) -> bool:
     return key != ALTERNATE if isinstance(record, QueueRecord) else key in _EXCHANGE_KEYS
 
 
-def _advise_outranking(override: Override, policy: Policy, winner: Policy, reach: _Reach) -> None:
-    """It inherits only from the one policy that all its queues have now. Any other queue would get foreign settings."""
-    apply_to = f"{override.kind}s" if reach.has_bystanders else policy.apply_to
-    for inherits in (True, False) if reach.winners == {winner.name} else (False,):
-        better = outranking(policy, winner, inherits=inherits, apply_to=apply_to)
-        if better is not None:
-            fate = "keep what that sets" if inherits else "end what that sets there"
-            override.remedy = f"To take the place of {winner.name!r}, and {fate}, give it a higher priority"
-            override.commands, override.policy = list(filter(None, [policy_command(better)])), better
-            return
+def _advise_on_hidden(hidden: _Hidden, reach: _Reach) -> None:
+    """A policy inherits only from the one that all its queues have now. Any other queue would get foreign settings."""
+    policy, winner, override, example = hidden
+    try:
+        if reach.winners == {winner.name}:
+            apply_to = f"{override.kind}s" if reach.has_bystanders else policy.apply_to
+            better = override.policy = outranking(policy, winner, apply_to=apply_to)
+            remedy = (
+                f"To take the place of {winner.name!r}, and keep what that sets, give it a higher priority"
+            )
+        else:
+            listed = override.names[: listable(override.names)]
+            better = policy_for(example, listed, policy.definition, is_operator=policy.is_operator)
+            which = "them" if listed == override.names else f"the first {len(listed)}"
+            remedy = f"To add its keys to those of {winner.name!r}, give {which} a policy of their own"
+    except AmqpError:
+        override.advise(f"It cannot be joined with {winner.name!r}, so change one of the two")
+    else:
+        override.advise(remedy, list(filter(None, [policy_command(better)])))
 
 
-def _advise_setting(override: Override, record: Record, value: Any) -> None:
+def _advise_setting(override: Override, record: Record, value: Any) -> Record:
+    """Returns the record as it would be after the advice."""
     assert override.key is not None
+    commands: list[str] = []
     if isinstance(record, QueueRecord):
-        override.commands = commands_to_set(record, override.key, value)
-    if override.commands:
+        commands, record = commands_to_set(record, override.key, value)
+    if commands:
         which = f" for {record.name!r}, and likewise for the others" if len(override.names) > 1 else ""
-        override.remedy = f"To put it in force{which}, change what overrides it"
+        override.advise(f"To put it in force{which}, change what overrides it", commands)
     elif override.by == ("argument", None):
-        override.remedy = f"To put it in force, declare the {override.kind} anew without that argument"
+        override.advise(f"To put it in force, declare the {override.kind} anew without that argument")
+    return record
 
 
 def _title(policy: Policy) -> str:

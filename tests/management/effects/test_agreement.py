@@ -174,14 +174,21 @@ def test_suggested_commands_put_the_value_in_force(served: ApiDriver, seed: int)
         override = next((each for each in answer.json.get("overridden", ()) if each["commands"]), None)
         if override is None:
             continue
+        before = in_shards(served)
         for command in override["commands"]:
             assert main(shlex.split(command)[1:]) == 0, command
         name, key = override["names"][0], override["key"]
+        changed = {each for each, settings in in_shards(served).items() if settings != before[each]}
+        assert changed <= set(override["names"] if override["kind"] == "queue" else ()) or override["instead"]
         followed += 1
         if key is None:
-            for name in override["names"]:
-                shown = served("GET", path_of(name)).json
-                assert shown["operator_policy" if "operator" in path else "policy"] == path[-1]
+            kind = "operator_policy" if "operator" in path else "policy"
+            for name in override["names"] if override["kind"] == "queue" else ():
+                winner = getattr(served.core.metadata.topology.queue("/", name), kind)
+                kept = served(
+                    "GET", f"{path.partition('/')[0]}/%2F/{quote(override['by']['policy'], safe='')}"
+                ).json
+                assert winner.definition == kept["definition"] | body["definition"]
         else:
             value = body["definition"][key] if "definition" in body else body["arguments"][f"x-{key}"]
             assert is_same_value(key, field(in_shards(served)[name], key), value), override

@@ -68,20 +68,34 @@ def test_command_survives_any_name(served: ApiDriver, capsys: Capture) -> None: 
     assert (shown["policy"], shown["settings"]["dead-letter-routing-key"]["value"]) == (name, "5")
 
 
-def test_policy_inherits_nothing_if_its_queues_follow_different_ones() -> None:
+def test_hidden_queues_get_their_own_policy_if_others_would_inherit_too() -> None:
     api = with_backlog(ApiDriver())
     api("PUT", "queues/%2F/jobs.free", {"durable": True})
     api("PUT", HOUSE, policy({"message-ttl": 900_000}, 4, "^jobs$"))
     answer = api("PUT", f"{POLICY}?effects=true", policy({"max-unacked": 1})).json
     (hidden,), (change,) = answer["overridden"], answer["changed"]
     assert (change["names"], hidden["names"], answer["matched"]) == (["jobs.free"], ["jobs"], 2)
-    assert hidden["commands"] == ["warren policies set p '^jobs' max-unacked=1 --priority 5"]
-    assert "end what that sets" in hidden["remedy"]
+    assert hidden["commands"] == [
+        "warren policies set for-jobs '^jobs$' max-unacked=1 message-ttl=900000 --priority 5 --apply-to queues"
+    ]
     matches = api("GET", "matches/%2F?pattern=jobs&apply-to=queues&policy=p&priority=0").json
     assert (matches["queues"]["names"], matches["kept"]) == (
         ["jobs.free"],
         [{"policy": "house", "count": 1, "names": ["jobs"]}],
     )
+
+
+def test_remedy_for_one_stream_shortens_no_other(served: ApiDriver, capsys: Capture) -> None:  # noqa: F811
+    served("PUT", HOUSE, policy({"max-age": "30D", "max-length-bytes": 9000}, pattern=""))
+    served("PUT", "queues/%2F/ledger", {"durable": True, "arguments": STREAM})
+    given = ["x-queue-type=stream", "x-max-age=1h", "x-max-length-bytes=5000"]
+    assert main(["queues", "declare", "clicks", *[f"--argument={each}" for each in given]]) == 0
+    lines = [line for line in capsys.readouterr().err.splitlines() if "warren policies" in line]
+    assert [main(each) for line in lines for each in suggested(line)] == [0, 0]
+    assert {each["name"]: each["effective_policy_definition"] for each in served("GET", "queues").json} == {
+        "clicks": {"max-age": "1h", "max-length-bytes": 5000},
+        "ledger": {"max-age": "30D", "max-length-bytes": 9000},
+    }
 
 
 def test_each_stricter_source_gets_its_command() -> None:
@@ -92,7 +106,8 @@ def test_each_stricter_source_gets_its_command() -> None:
         .headers[HEADER]
         .endswith(
             "warren queues change jobs x-max-length=30 && "
-            "warren policies set p '^jobs' expires=900000 max-length=30 --operator"
+            "warren policies set for-jobs '^jobs$' expires=900000 max-length=30 "
+            "--priority 1 --apply-to queues --operator"
         )
     )
     assert [each["value"] for each in api("GET", QUEUE).json["settings"]["max-length"]["overrides"]] == [

@@ -18,6 +18,7 @@ from node.management.api.warnings import add_warnings
 from node.management.definitions.unsupported import ignored_exchange_arguments
 from node.management.effects.outcome import Outcome
 from node.management.effects.overrides import Override
+from node.management.finding import Finding
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
@@ -77,7 +78,7 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         async with request.client() as client:
             await client.run(declare.declare_exchange, "exchange", name, body.type, body.arguments, **flags)
         ignored = [
-            Override("exchange", request.vhost, reason, names=[name])
+            Override("exchange", request.vhost, Finding(reason), names=[name])
             for reason in ignored_exchange_arguments(body.type, body.arguments)
         ]
         add_warnings(request, Outcome(1, overridden=ignored))

@@ -1,6 +1,6 @@
-"""What the check of an alarm finds, as text that knows where it names the things of a virtual host."""
+"""What an alarm, the doctor or the preview of a change finds, and text that knows where it names a tenant's things."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -44,19 +44,29 @@ class Text:
 
 
 class Finding(NamedTuple):
-    """`problem` ends with the punctuation that leads to `remedy`. Following the remedy ends the alarm.
+    """Something that is wrong. Following `remedy` ends it, and harms nothing else.
 
-    Without `since_ms`, the alarm dates from the first poll that found it. For `down`, see `AlarmStatus`.
+    Args:
+        problem: in an alarm, it ends with the punctuation that leads to `remedy`.
+        since_ms: None if an alarm dates from the first poll that found it.
+        down: see `AlarmStatus`.
+        commands: ready for a shell, from `warren_command`. They follow the remedy, or do its first part.
     """
 
     problem: Text | str
-    remedy: Text | str
+    remedy: Text | str = ""
     since_ms: int | None = None
     down: tuple[str, ...] = ()
+    commands: Sequence[str] = ()
 
     @property
     def text(self) -> Text:
         return Text() + self.problem + " " + self.remedy
+
+    def show(self, problem_field: str = "problem") -> dict[str, str | list[str]]:
+        """In JSON, for a reader who may see all that it names."""
+        problem, remedy = Text() + self.problem, Text() + self.remedy
+        return {problem_field: problem.full, "remedy": remedy.full, "commands": list(self.commands)}
 
 
 def mention(kind: str, phrase: str, *, vhost: str, name: str, public: str = "") -> Text:
