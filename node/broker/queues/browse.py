@@ -1,20 +1,23 @@
 """Browses a queue without changing it: its messages in their order, and who holds them.
 
 A queue may have millions of messages, and clients wait while it is browsed. So `browse` is a generator that does a
-little at a time. The queue may change in between: each step resumes from a `Position`.
+little at a time. The queue may change in between: each step resumes from a `Position`. A message that
+changes its state meanwhile may be found twice or not at all; log_order.py has an order in which it cannot.
 """
 
-from bisect import bisect_right, insort
-from collections.abc import Iterator
+from bisect import bisect_right
+from collections.abc import Callable, Generator, Iterator, Sequence
 from enum import IntEnum
-from heapq import nsmallest
+from functools import partial
+from heapq import heappop, heappush, heapreplace
 from itertools import chain, islice
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
+from cluster.replication.steps import Steps
+from node.broker.queues.sequence import Segment, resume, runs_of, sequence_of
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
-from node.broker.queues.state.delayed import BlockRemainder, DueRun
+from node.broker.queues.state.delayed import DueRun
 from node.broker.queues.state.lane import Lane
-from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -26,6 +29,7 @@ from node.broker.queues.state.runs import (
     returns_of,
 )
 
+T = TypeVar("T")
 Position = tuple[int, int, int, int, int, int]
 """A cursor: the place of a message among all in the same state. Browsing yields ascending positions.
 
@@ -40,11 +44,9 @@ The last three numbers name the message: log index, command offset, record. Befo
 """
 START_POSITION: Position = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
-"""Ready runs that one step finds."""
-DELAYED_AT_ONCE = 1000
-"""Delayed runs that one search finds."""
-BLOCKS_AT_ONCE = 100
-"""Blocks of delayed runs that one step scans."""
+"""Runs that one step finds."""
+BLOCKS_AT_ONCE = 20
+"""Blocks of delayed runs in which one step looks for the first run."""
 
 
 class MessageState(IntEnum):
@@ -85,12 +87,19 @@ def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
     return first, second, third, index, offset, record + skipped
 
 
+def without_first(browsed: BrowsedRun, skipped: int) -> BrowsedRun:
+    return browsed._replace(position=cursor_after(browsed, skipped), messages=browsed.messages - skipped)
+
+
 def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
     """Yield messages from a position on, in steps. A step may be empty. HELD includes read-ahead."""
     if state == MessageState.DELAYED:
         yield from _browse_delayed(queue, start)
         return
-    find = {MessageState.READY: _ready, MessageState.OUTBOX: _browse_outbox}.get(state, _browse_held)
+    if state == MessageState.READY:
+        yield from _browse_ready(queue, start)
+        return
+    find = _browse_outbox if state == MessageState.OUTBOX else _browse_held
     while batch := find(queue, start):
         start = cursor_after(batch[-1], batch[-1].messages)
         yield batch
@@ -109,80 +118,70 @@ def first_waiting(queue: Queue) -> Run | None:
     return min(ahead, default=None)
 
 
-def _browsed_run(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
+def empty_steps(steps: Steps[T]) -> Generator[list[BrowsedRun], None, T]:
+    """Run work that finds no messages within a browse."""
+    try:
+        while True:
+            next(steps)
+            yield []
+    except StopIteration as end:
+        result: T = end.value
+        return result
+
+
+def browsed_run(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
     return BrowsedRun(position, state, run[COUNT], returns_of(run), expiry_of(run), since_ms)
 
 
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
-    for lane in queue.in_order:
+def _browse_ready(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
+    for lane in list(queue.in_order):
         rank = 255 - queue.lane_rank(lane.priority)
-        if rank < start[0]:
-            continue
-        begin = start if rank == start[0] else START_POSITION
-        if not begin[1]:
-            runs = [] if begin[2] else list(islice(lane.returned.runs_from(begin[3:]), RUNS_AT_ONCE))
-            if runs:
-                return [_browsed_run((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
-            for parked in () if lane.priority else queue.kind.parked:
-                if batch := _browse_parked(parked, begin):
-                    return batch
-            begin = START_POSITION
-        batch = _browse_never_delivered(lane, rank, begin)
+        if rank >= start[0]:
+            yield from _browse_lane(queue, lane, rank, start if rank == start[0] else START_POSITION)
+
+
+def _browse_lane(queue: Queue, lane: Lane, rank: int, start: Position) -> Iterator[list[BrowsedRun]]:
+    if start[1:3] == START_POSITION[1:3]:
+        place = start[3:]
+        while runs := list(islice(lane.returned.runs_from(place), RUNS_AT_ONCE)):
+            yield [browsed_run((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
+            place = _run_end(runs[-1])
+        start = START_POSITION
+    segments, place = sequence_of(queue, lane), start[3:]
+    spot = yield from empty_steps(resume(segments, start[1:3], place))
+    for at in range(spot.segment, len(segments)):
+        batch = _browsed_segment(segments[at], rank)
+        if at == spot.segment and (batch := batch[spot.run :]):
+            first = batch[0].position[3:]
+            if first[:2] == place[:2] and 0 < place[2] - first[2] < batch[0].messages:
+                batch[0] = without_first(batch[0], place[2] - first[2])
         if batch:
-            return batch
-    return []
+            yield batch
 
 
-def _browse_parked(parked: ParkedRuns, start: Position) -> list[BrowsedRun]:
-    runs = (
-        _browsed_run((255, 0, at + 1, *run[:3]), MessageState.READY, run)
-        for at, run in parked.items(start[2] - 1)
-    )
-    return list(islice((each for each in runs if each.position >= start), RUNS_AT_ONCE))
-
-
-def _browse_never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
-    message = start[3:]
-    index = _index_of(lane, max(start[2] - lane.head, 0), message)
-    batch = []
-    for at, run in enumerate(lane.part(index, RUNS_AT_ONCE), lane.head + index):
-        if run[:2] == message[:2] and run[FIRST] < message[2]:
-            skipped = message[2] - run[FIRST]
-            if skipped >= run[COUNT]:
-                continue
-            run = last_part(run, skipped)
-        batch.append(_browsed_run((rank, 1, at, *run[:3]), MessageState.READY, run))
-    return batch
-
-
-def _index_of(lane: Lane, index: int, message: tuple[int, int, int]) -> int:
-    """Return the index of a message that was at `index`. If others were removed, it may have moved.
-
-    The search needs runs in the order of the log. Messages that were delayed may stand elsewhere. So a lane in which
-    nothing has moved must not be searched.
-    """
-    if message == START_POSITION[3:] or any(run[:2] == message[:2] for run in lane.part(index, 1)):
-        return index
-    low, high = 0, lane.end - lane.head
-    while low < high:
-        middle = (low + high) // 2
-        if _run_ends_after(lane, middle, message):
-            high = middle
-        else:
-            low = middle + 1
-    return low
-
-
-def _run_ends_after(lane: Lane, index: int, message: tuple[int, int, int]) -> bool:
-    """Whether the run at an index ends behind the message."""
-    (run,) = lane.part(index, 1)
-    return (*run[:2], run[FIRST] + run[COUNT]) > message
+def _browsed_segment(segment: Segment, rank: int) -> list[BrowsedRun]:
+    runs = runs_of(segment.chunk)
+    return [
+        browsed_run((rank, segment.section, segment.start + slot, *run[:3]), MessageState.READY, run)
+        for slot, run in zip(segment.slots or range(len(runs)), runs, strict=True)
+    ]
 
 
 # --- messages of consumers ---------------------------------------------------------------------------
+
+
+def held_chunks(queue: Queue) -> list[Callable[[], list[BrowsedRun]]]:
+    """What the consumers have now, in small parts that can be listed later."""
+    parts: list[Callable[[], list[BrowsedRun]]] = []
+    for consumer in queue.consumers.by_key.values():
+        ahead_id = _first_ahead_id(queue, consumer)
+        parts += [
+            partial(_browsed_chunk, consumer, chunk[:], 0, ahead_id) for chunk in consumer.chunks.values()
+        ]
+    return parts
 
 
 def _browse_held(queue: Queue, start: Position) -> list[BrowsedRun]:
@@ -191,16 +190,27 @@ def _browse_held(queue: Queue, start: Position) -> list[BrowsedRun]:
             continue
         first_id = start[2] if key == start[:2] else 0
         consumer = queue.consumers.by_key[key]
-        ahead_id = (
-            _first_read_ahead(consumer)[0] if key in queue.consumers.reading_ahead else consumer.next_id
-        )
+        ahead_id = _first_ahead_id(queue, consumer)
         for number, chunk in consumer.chunks.items():
-            batch: list[BrowsedRun] = []
-            for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():
-                batch += _browsed_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
-            if batch:
+            if number >= first_id >> HELD_SHIFT and (
+                batch := _browsed_chunk(consumer, chunk, first_id, ahead_id)
+            ):
                 return batch
     return []
+
+
+def _first_ahead_id(queue: Queue, consumer: Consumer) -> int:
+    is_reading_ahead = consumer.key in queue.consumers.reading_ahead
+    return _first_read_ahead(consumer)[0] if is_reading_ahead else consumer.next_id
+
+
+def _browsed_chunk(
+    consumer: Consumer, chunk: Sequence[tuple[int, Run]], first_id: int, ahead_id: int
+) -> list[BrowsedRun]:
+    batch: list[BrowsedRun] = []
+    for run_id, run in chunk:
+        batch += _browsed_held(consumer, max(run_id, first_id), ahead_id, run_id, run)
+    return batch
 
 
 def _browsed_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run: Run) -> Iterator[BrowsedRun]:
@@ -210,7 +220,7 @@ def _browsed_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run:
     for state, first, last in ((MessageState.HELD, low, middle), (MessageState.AHEAD, middle, end)):
         if first < last:
             part = first_part(last_part(run, first - run_id), last - first)
-            yield _browsed_run(
+            yield browsed_run(
                 (*consumer.key, first, *part[:3]), state, part, _assigned_at_ms(consumer, first)
             )
 
@@ -241,7 +251,7 @@ def _browse_outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
     for first, dead_letter in islice(runs, RUNS_AT_ONCE):
         skipped = max(start[2] - first, 0)
         run = last_part(dead_letter.run, skipped)
-        batch.append(_browsed_run((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
+        batch.append(browsed_run((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
     return batch
 
 
@@ -249,34 +259,25 @@ def _browse_outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
 
 
 def _browse_delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
-    """Yield the runs in the order in which they are due, by merging the heads of all blocks."""
+    """Yield the runs in the order in which they are due, by merging the blocks as of the first step."""
     begin = (start[0], *start[3:])
-    while True:
-        batch = nsmallest(DELAYED_AT_ONCE, [item for item in queue.delayed.fresh if _is_after(item, begin)])
-        # Blocks never change, so this list stays valid while the queue changes.
-        for number, remainder in enumerate(list(queue.delayed.blocks.values()), 1):
-            _merge_earliest(batch, remainder, begin)
-            if number % BLOCKS_AT_ONCE == 0:
-                yield []
-        if not batch:
-            return
-        yield [_browsed_delayed(due, run, begin) for due, run in batch]
-        due, run = batch[-1]
-        begin = (due, *_run_end(run))
-
-
-def _merge_earliest(batch: list[DueRun], remainder: BlockRemainder, begin: tuple[int, ...]) -> None:
-    """Merge the runs of a block from `begin` on into the sorted list `batch`, and keep its first `DELAYED_AT_ONCE`."""
-    for item in remainder.items_due_from(begin[0]):
-        if len(batch) == DELAYED_AT_ONCE and item > batch[-1]:
-            return
-        if _is_after(item, begin):
-            insort(batch, item)
-            del batch[DELAYED_AT_ONCE:]
-
-
-def _is_after(item: DueRun, begin: tuple[int, ...]) -> bool:
-    return (item[0], *_run_end(item[1])) > begin
+    heads: list[tuple[DueRun, int, Iterator[DueRun]]] = []
+    for number, remainder in enumerate(queue.delayed.remainders(), 1):
+        items = remainder.items_from(begin)
+        if (head := next(items, None)) is not None:
+            heappush(heads, (head, number, items))
+        if number % BLOCKS_AT_ONCE == 0:
+            yield []
+    while heads:
+        batch: list[BrowsedRun] = []
+        while heads and len(batch) < RUNS_AT_ONCE:
+            head, number, items = heads[0]
+            batch.append(_browsed_delayed(*head, begin))
+            if (following := next(items, None)) is None:
+                heappop(heads)
+            else:
+                heapreplace(heads, (following, number, items))
+        yield batch
 
 
 def _run_end(run: Run) -> tuple[int, int, int]:
@@ -286,4 +287,4 @@ def _run_end(run: Run) -> tuple[int, int, int]:
 def _browsed_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
     if (due, *run[:2]) == begin[:3] and run[FIRST] < begin[3]:
         run = last_part(run, begin[3] - run[FIRST])
-    return _browsed_run((due, 0, 0, *run[:3]), MessageState.DELAYED, run)
+    return browsed_run((due, 0, 0, *run[:3]), MessageState.DELAYED, run)

@@ -20,7 +20,6 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
     monkeypatch.setattr(refcounts, "COUNTED_RUNS_MAX", 2)
     monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", 4)
-    monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
 
 
 def seen(machine: QueueMachine, state: MessageState) -> list[browse.BrowsedRun]:

@@ -212,13 +212,13 @@ def pause(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) 
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
-def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     request_id, uid, action, value, selection = decode_message_op(data, body, end)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    count = message_ops.apply_action(queue, action, value, selection, meta.ts)
+    count = yield from message_ops.apply_action(queue, action, value, selection, meta.ts)
     engine.unsaved_runs += count
     engine.changed(queue)
     engine.effects.reply(meta, request_id, count)

@@ -3,16 +3,20 @@
 A message is selected by log index, command offset and record. It is skipped if it has left the queue since it was
 browsed, or if a consumer holds it.
 
-This scans all blocks of the queue, and unpacks those that may match. So one command should select many messages.
+The blocks that have selected messages are found and cut in steps, which change nothing. The last step puts the results
+in place. So no reader sees the queue half changed, and no step unpacks more than one block or the selection.
 """
 
+from bisect import bisect_left
 from collections.abc import Iterable, MutableSequence, Sequence
+from typing import Final, NamedTuple
 
+from cluster.replication.steps import Steps
 from node.broker.queues.commands import MessageAction, MessageRange, Range
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.delayed import DueRun
+from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder, DueRun, Split
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -23,6 +27,7 @@ from node.broker.queues.state.runs import (
     RETURNS,
     TRAITS,
     Run,
+    count_of,
     expiry_of,
     first_part,
     last_part,
@@ -30,15 +35,24 @@ from node.broker.queues.state.runs import (
 )
 
 SelectedRanges = dict[tuple[int, int], list[Range]]
-"""By log index and command offset: ranges of records, ascending."""
+"""By log index and command offset: ranges of records, ascending and disjoint."""
+
+
+SKIPPED_BLOCKS_MAX: Final = 200
+"""Blocks that one step passes by their bounds."""
 
 
 def apply_action(
     queue: Queue, action: MessageAction, value: int, selection: Sequence[MessageRange], now: int
-) -> int:
+) -> Steps[int]:
     """Apply an action to the selected messages that are in the queue. Returns their number; see `message_op`."""
-    items = _take_delayed(queue, selection) if action in (MessageAction.DELETE, MessageAction.DELAY) else []
-    items += [(now, run) for run in _take_ready(queue, _ranges_by_command(selection))]
+    takes_delayed = action in (MessageAction.DELETE, MessageAction.DELAY)
+    delayed = _DelayedCuts([each for each in selection if each.due_ms and takes_delayed])
+    ready = _ReadyCuts(_ranges_by_command(selection))
+    yield
+    found = yield from delayed.prepare(queue)
+    yield from ready.prepare(queue, sum([each.messages for each in selection]) - found)
+    items = delayed.take(queue) + [(now, run) for run in _take_ready(queue, ready)]
     runs = [run for _, run in items]
     match action:
         case MessageAction.DELETE:
@@ -65,7 +79,11 @@ def apply_action(
 def _ranges_by_command(selection: Iterable[MessageRange]) -> SelectedRanges:
     selected: SelectedRanges = {}
     for index, command_offset, first, count, _ in sorted(selection):
-        selected.setdefault((index, command_offset), []).append((first, first + count - 1))
+        ranges, last = selected.setdefault((index, command_offset), []), first + count - 1
+        if ranges and first <= ranges[-1][1]:  # they overlap: what is new stays a range of its own
+            ranges += [(ranges[-1][1] + 1, last)] if last > ranges[-1][1] else []
+        elif count:
+            ranges.append((first, last))
     return selected
 
 
@@ -78,99 +96,136 @@ def _postpone_expiry(run: Run, ms: int) -> Run:
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _take_ready(queue: Queue, selected: SelectedRanges) -> list[Run]:
-    taken = [run for lane in queue.in_order for run in _take_from_lane(lane, selected)]
+class _Cut(NamedTuple):
+    """What becomes of a sequence of runs. `first` and `last` are the indexes of those of which something is taken."""
+
+    rest: list[Run]
+    taken: list[Run]
+    first: int
+    last: int
+
+
+class _ReadyCuts:
+    """Cuts the selected messages out of ready runs, and remembers the result for each block.
+
+    A reader may pack or unpack runs between two steps. So a block that `prepare` has not seen is cut when it is asked
+    for, and the result never depends on where the steps have paused.
+    """
+
+    def __init__(self, selected: SelectedRanges) -> None:
+        self.selected = selected
+        self._indexes = sorted({index for index, _ in selected})
+        self._by_block: dict[bytes, tuple[_Cut, bytes] | None] = {}
+
+    def prepare(self, queue: Queue, wanted: int) -> Steps[None]:
+        """Cut blocks until `wanted` messages are found. Each message is in one place, so the others have none."""
+        blocks = [block for source in queue.ready_sources for block in source.blocks()]
+        for run in [run for source in queue.ready_sources for run in source.unpacked_runs()]:
+            wanted -= sum(map(count_of, self.cut_run(run)[1]))
+        for passed, block in enumerate(blocks, 1):
+            if wanted <= 0:
+                self._by_block |= dict.fromkeys(blocks[passed - 1 :])
+                return
+            if (result := self.cut_block(block)) is not None:
+                wanted -= sum(map(count_of, result[0].taken))
+            if packed.may_have_entries(self._indexes, block) or not passed % SKIPPED_BLOCKS_MAX:
+                yield
+
+    def has_match(self, block: bytes) -> bool:
+        return self.cut_block(block) is not None
+
+    def cut_block(self, block: bytes) -> tuple[_Cut, bytes] | None:
+        """Also returns the block of the rest, which may be empty. None: it has no selected message."""
+        if block not in self._by_block:
+            cut = self.cut(packed.unpack(block)) if packed.may_have_entries(self._indexes, block) else None
+            self._by_block[block] = cut and (
+                cut._replace(rest=[]),
+                packed.pack(cut.rest) if cut.rest else b"",
+            )
+        return self._by_block[block]
+
+    def cut(self, runs: Iterable[Run]) -> _Cut | None:
+        """None: no message is selected."""
+        rest: list[Run] = []
+        taken: list[Run] = []
+        changed = []
+        for at, run in enumerate(runs):
+            left, cut = self.cut_run(run)
+            if cut:
+                rest += left
+                taken += cut
+                changed.append(at)
+            else:
+                rest.append(run)
+        return _Cut(rest, taken, changed[0], changed[-1]) if changed else None
+
+    def cut_run(self, run: Run) -> tuple[list[Run], list[Run]]:
+        return _cut_by(self.selected, run)
+
+
+def _take_ready(queue: Queue, cuts: _ReadyCuts) -> list[Run]:
+    taken = [run for lane in queue.in_order for run in _take_returned(lane, cuts) + _take_new(lane, cuts)]
     for parked in queue.kind.parked:
         returned = [run for run in taken if run[RETURNS]]
-        taken = returned + _take_parked(parked, selected) + [run for run in taken if not run[RETURNS]]
+        taken = returned + _take_parked(parked, cuts) + [run for run in taken if not run[RETURNS]]
     queue.ready_count -= sum([run[COUNT] for run in taken])
     queue.ready_bytes -= size_of(taken)
     return taken
 
 
-def _take_parked(parked: ParkedRuns, selected: SelectedRanges) -> list[Run]:
-    items = parked.items(may_match=_Extractor(selected, 0).may_match)
-    positions = [position for position, run in items if cut_out_records(run, selected.get(run[:2], ()))[1]]
+def _take_parked(parked: ParkedRuns, cuts: _ReadyCuts) -> list[Run]:
+    positions = [position for position, run in parked.items(may_match=cuts.has_match) if cuts.cut_run(run)[1]]
     return [parked.take_at(position) for position in positions]
 
 
-def _take_from_lane(lane: Lane, selected: SelectedRanges) -> list[Run]:
-    """Take the selected messages out of a lane. Returns their runs in the order of the lane."""
-    from_returned = _Extractor(selected, 0)
-    lane.returned.rewrite(from_returned.extract, from_returned.may_match)
-    from_new, end = _Extractor(selected, lane.head), lane.end
-    _extract_in_place(lane.ready, from_new)
+def _take_returned(lane: Lane, cuts: _ReadyCuts) -> list[Run]:
+    taken: list[Run] = []
+
+    def keep(runs: Sequence[Run]) -> list[Run]:
+        if (cut := cuts.cut(runs)) is None:
+            return list(runs)
+        taken.extend(cut.taken)
+        return cut.rest
+
+    lane.returned.rewrite(keep, cuts.has_match)
+    return taken
+
+
+def _take_new(lane: Lane, cuts: _ReadyCuts) -> list[Run]:
+    """Take the selected messages out of those that were never delivered. Returns their runs in the lane's order."""
+    made: list[tuple[int, _Cut]] = []  # each with the position of the first run that it was made of
+    position, end = lane.head + len(lane.ready), lane.end
+
+    def cut_in_place(runs: MutableSequence[Run], start: int) -> None:
+        if (cut := cuts.cut(runs)) is not None:
+            made.append((start, cut))
+            runs.clear()
+            runs.extend(cut.rest)
+
+    cut_in_place(lane.ready, lane.head)
     if lane.packed:
         blocks = []
         for number, block in lane.packed:
-            if not from_new.may_match(block):
-                from_new.position += columns.record_count(block)
-                blocks.append((number, block))
-            elif rest := from_new.extract(packed.unpack(block)):
-                blocks.append((number, packed.pack(rest)))
-        _extract_in_place(lane.tail, from_new)
+            rest = block
+            if (result := cuts.cut_block(block)) is not None:
+                cut, rest = result
+                made.append((position, cut))
+            if rest:
+                blocks.append((number, rest))
+            position += columns.record_count(block)
+        cut_in_place(lane.tail, position)
         lane.repack(blocks)
-    if from_new.changed >= 0:
-        lane.record_removal(from_new.changed, from_new.last_changed_position, end - lane.end)
-    return from_returned.taken + from_new.taken
+    if made:
+        lane.record_removal(made[0][0] + made[0][1].first, made[-1][0] + made[-1][1].last, end - lane.end)
+    return [run for _, cut in made for run in cut.taken]
 
 
-def _extract_in_place(runs: MutableSequence[Run], extractor: "_Extractor") -> None:
-    before = len(extractor.taken)
-    rest = extractor.extract(runs)
-    if len(extractor.taken) > before:
-        runs.clear()
-        runs.extend(rest)
-
-
-class _Extractor:
-    """Takes selected messages out of the runs of a lane, which pass it in their order.
-
-    Attributes:
-        position: of the next run.
-        changed, last_changed_position: positions of the first and the last run of which something was taken; -1: there
-        is none.
-    """
-
-    __slots__ = (
-        "_indexes",
-        "_selected",
-        "_sorted_indexes",
-        "changed",
-        "last_changed_position",
-        "position",
-        "taken",
-    )
-
-    def __init__(self, selected: SelectedRanges, position: int) -> None:
-        self.taken: list[Run] = []
-        self.position = position
-        self.changed = self.last_changed_position = -1
-        self._selected = selected
-        # Never iterated unsorted: its order differs between replicas.
-        self._indexes = {index for index, _ in selected}
-        self._sorted_indexes = sorted(self._indexes)
-
-    def may_match(self, block: bytes) -> bool:
-        """Whether a block may have a selected message."""
-        return packed.may_have_entries(self._sorted_indexes, block)
-
-    def extract(self, runs: Iterable[Run]) -> list[Run]:
-        """Return what is left of the runs."""
-        indexes = self._indexes
-        all_runs = list(runs)
-        kept: list[Run] = []
-        begin = 0  # of the runs that are not in `kept` yet
-        for at in [at for at, run in enumerate(all_runs) if run[LOG_INDEX] in indexes]:
-            left, cut = cut_out_records(all_runs[at], self._selected.get(all_runs[at][:2], ()))
-            if cut:
-                kept += all_runs[begin:at] + left
-                begin = at + 1
-                self.taken += cut
-                self.last_changed_position = self.position + at
-                self.changed = self.last_changed_position if self.changed < 0 else self.changed
-        self.position += len(all_runs)
-        return kept + all_runs[begin:]
+def _cut_by(selected: SelectedRanges, run: Run) -> tuple[list[Run], list[Run]]:
+    """Like `cut_out_records`. A command may have thousands of ranges, of which it looks only at those near the run."""
+    if (ranges := selected.get(run[:FIRST])) is None:
+        return [run], []
+    start = max(bisect_left(ranges, (run[FIRST],)) - 1, 0)
+    return cut_out_records(run, ranges[start : bisect_left(ranges, (run[FIRST] + run[COUNT],))])
 
 
 def cut_out_records(run: Run, records: Iterable[Range]) -> tuple[list[Run], list[Run]]:
@@ -194,20 +249,67 @@ def _sub_run(run: Run, low: int, high: int) -> Run:
 # --- delayed messages --------------------------------------------------------------------------------
 
 
-def _take_delayed(queue: Queue, selection: Sequence[MessageRange]) -> list[DueRun]:
-    by_due: dict[int, list[MessageRange]] = {}
-    for message_range in selection:
-        if message_range.due_ms:
-            by_due.setdefault(message_range.due_ms, []).append(message_range)
-    taken: list[DueRun] = []
-    indexes = sorted({message_range[LOG_INDEX] for selected in by_due.values() for message_range in selected})
-    for due, run in queue.delayed.take_runs_of_entries(indexes, by_due) if indexes else ():
-        left, cut = cut_out_records(run, _ranges_by_command(by_due.get(due, ())).get(run[:2], ()))
-        if not cut:
-            queue.delayed.add(due, run)
-            continue
-        queue.mark_undelayed(run, due)
-        for part in left:
-            queue.delay(part, due)
-        taken += [(due, part) for part in cut]
-    return sorted(taken)
+class _DelayedCuts:
+    """Like `_ReadyCuts`. A delayed message is selected only at the time at which it was browsed."""
+
+    def __init__(self, selection: Sequence[MessageRange]) -> None:
+        by_due: dict[int, list[MessageRange]] = {}
+        for each in selection:
+            by_due.setdefault(each.due_ms, []).append(each)
+        self._by_due = {due: _ranges_by_command(ranges) for due, ranges in by_due.items()}
+        self._dues = sorted(by_due)
+        self._indexes = sorted({each[LOG_INDEX] for each in selection})
+        self._by_remainder: dict[BlockRemainder, Split | None] = {}
+
+    def prepare(self, queue: Queue) -> Steps[int]:
+        """Returns the number of selected messages that it has found."""
+        if not self._dues:
+            return 0
+        remainders = list(queue.delayed.blocks.values())
+        found = self._count_in(queue.delayed.fresh)
+        for passed, remainder in enumerate(remainders, 1):
+            if (split := self._split(remainder)) is not None:
+                found += self._count_in(split.taken)
+            if self._may_match(remainder.block) or not passed % SKIPPED_BLOCKS_MAX:
+                yield
+        return found
+
+    def take(self, queue: Queue) -> list[DueRun]:
+        taken: list[DueRun] = []
+        if not (self._dues and queue.delayed.count):
+            return taken
+        for due, run in queue.delayed.take_matching(self._is_match, self._split):
+            left, cut = self._cut(due, run)
+            queue.mark_undelayed(run, due)
+            for part in left:
+                queue.delay(part, due)
+            taken += [(due, part) for part in cut]
+        return sorted(taken)
+
+    def _count_in(self, items: Iterable[DueRun]) -> int:
+        return sum([part[COUNT] for due, run in items for part in self._cut(due, run)[1]])
+
+    def _is_match(self, item: DueRun) -> bool:
+        return bool(self._cut(*item)[1])
+
+    def _cut(self, due: int, run: Run) -> tuple[list[Run], list[Run]]:
+        return _cut_by(self._by_due.get(due, {}), run)
+
+    def _may_match(self, block: bytes) -> bool:
+        low, high = columns.bounds(block, DUE_COLUMN)
+        return (
+            low <= self._dues[-1] and self._dues[0] <= high and packed.may_have_entries(self._indexes, block)
+        )
+
+    def _split(self, remainder: BlockRemainder) -> Split | None:
+        if remainder not in self._by_remainder:
+            block = remainder.as_block() if self._may_match(remainder.block) else b""
+            self._by_remainder[remainder] = Split.of(block, self._positions_in(block)) if block else None
+        return self._by_remainder[remainder]
+
+    def _positions_in(self, block: bytes) -> list[int]:
+        """A block is sorted by due time, so only the runs within the selected times are unpacked."""
+        start = columns.count_up_to(block, DUE_COLUMN, self._dues[0] - 1)
+        stop = columns.count_up_to(block, DUE_COLUMN, self._dues[-1])
+        items = BlockRemainder(columns.select(block, [(start, stop)])).items() if start < stop else []
+        return [at for at, item in enumerate(items, start) if self._is_match(item)]

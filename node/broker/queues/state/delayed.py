@@ -7,13 +7,14 @@ touches no older block, and a checkpoint writes only new blocks and how far the 
 Replicas may differ in which run is in which block: nothing depends on it.
 """
 
-from bisect import bisect_left
-from collections.abc import Callable, Container, Iterator, Sequence
+from bisect import bisect_right
+from collections.abc import Callable, Iterator, Sequence
 from heapq import heapify, heappop, heappush, heapreplace
+from itertools import filterfalse
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, RETURNS, SIZE, TRAITS, Run, size_of
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, SIZE, TRAITS, Run, size_of
 
 DueRun = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
@@ -44,12 +45,36 @@ class BlockRemainder(NamedTuple):
         block = self.as_block()
         return list(zip(columns.column(block, DUE_COLUMN), packed.unpack(block), strict=True))
 
-    def items_due_from(self, due: int) -> Iterator[DueRun]:
-        """Yield those that are due then or later, in order."""
+    def items_from(self, begin: tuple[int, ...]) -> Iterator[DueRun]:
+        """Yield in order the runs with messages from a due time and a place on. No earlier one is unpacked."""
         block = self.block
+
+        def end_of(at: int) -> tuple[int, ...]:
+            due, run = _due_run_at(block, at)
+            return due, *run[:FIRST], run[FIRST] + run[COUNT]
+
         positions = range(self.taken, columns.record_count(block))
-        skipped = bisect_left(positions, due, key=lambda at: columns.record(block, at)[DUE_COLUMN])
+        if end_of(positions[-1]) <= begin:
+            return iter(())
+        skipped = 0 if end_of(positions[0]) > begin else bisect_right(positions, begin, key=end_of)
         return (_due_run_at(block, at) for at in positions[skipped:])
+
+
+class Split(NamedTuple):
+    """The runs that leave a block, the block of the others, and the first of these, if there is one."""
+
+    taken: list[DueRun]
+    rest: bytes
+    head: DueRun | None
+
+    @staticmethod
+    def of(block: bytes, positions: list[int]) -> "Split | None":
+        """Take the runs at some ascending positions. None: there are none."""
+        if not positions:
+            return None
+        rest = _without_records(block, positions)
+        taken = BlockRemainder(columns.select(block, [(at, at + 1) for at in positions])).items()
+        return Split(taken, rest, _due_run_at(rest, 0) if rest else None)
 
 
 class DelayedRuns:
@@ -76,6 +101,14 @@ class DelayedRuns:
         yield from self.fresh
         for remainder in self.blocks.values():
             yield from remainder.items()
+
+    def remainders(self) -> list[BlockRemainder]:
+        """All runs, with the fresh ones as one more block. The list stays valid while they change."""
+        found = list(self.blocks.values())
+        if self.fresh:
+            dues, runs = zip(*sorted(self.fresh), strict=True)
+            found.append(BlockRemainder(packed.pack(runs, dues)))
+        return found
 
     def retries(self) -> Iterator[DueRun]:
         """Yield the runs that came back from consumers, in no order."""
@@ -146,39 +179,42 @@ class DelayedRuns:
         return item
 
     def take_runs_of_entries(
-        self,
-        indexes: Sequence[int],
-        dues: Container[int] | None = None,
-        may_match: Callable[[bytes], bool] = bool,
+        self, indexes: Sequence[int], may_match: Callable[[bytes], bool]
     ) -> list[DueRun]:
         """Remove and return the runs of some log entries, in no order.
 
         Args:
             indexes: of the entries, ascending.
-            dues: only runs that are due at one of these times. None: at any time.
             may_match: false of a `BlockRemainder.as_block` that is known to have none of them.
         """
         index_set = set(indexes)  # never iterated: its order differs between replicas
 
-        def is_match(due: int, index: int) -> bool:
-            return index in index_set and (dues is None or due in dues)
+        def split(remainder: BlockRemainder) -> Split | None:
+            if not (
+                packed.may_have_entries(indexes, remainder.block) and may_match(block := remainder.as_block())
+            ):
+                return None
+            of_block = columns.column(block, LOG_INDEX)
+            return Split.of(block, [at for at, index in enumerate(of_block) if index in index_set])
 
-        matches = [item for item in self.fresh if is_match(item[0], item[1][LOG_INDEX])]
-        self.fresh = [item for item in self.fresh if not is_match(item[0], item[1][LOG_INDEX])]
+        return self.take_matching(lambda item: item[1][LOG_INDEX] in index_set, split)
+
+    def take_matching(
+        self, is_match: Callable[[DueRun], bool], split: Callable[[BlockRemainder], Split | None]
+    ) -> list[DueRun]:
+        """Remove and return the fresh runs that match, and those that `split` takes from each block, in no order."""
+        matches = list(filter(is_match, self.fresh))
+        self.fresh = list(filterfalse(is_match, self.fresh))
         heapify(self.fresh)
         heads = {number: item for item, number in self._block_head_heap}
         for number, remainder in list(self.blocks.items()):
-            if not packed.may_have_entries(indexes, remainder.block):
+            if (parts := split(remainder)) is None:
                 continue
-            block = remainder.as_block()
-            of_block = columns.column(block, LOG_INDEX) if may_match(block) else ()
-            found = {at: _due_run_at(block, at) for at, index in enumerate(of_block) if index in index_set}
-            if positions := [at for at, (due, run) in found.items() if is_match(due, run[LOG_INDEX])]:
-                matches += [found[at] for at in positions]
-                if rest := _without_records(block, positions):
-                    self.blocks[number], heads[number] = BlockRemainder(rest), _due_run_at(rest, 0)
-                else:
-                    del self.blocks[number], heads[number]
+            matches += parts.taken
+            if parts.head is not None:
+                self.blocks[number], heads[number] = BlockRemainder(parts.rest), parts.head
+            else:
+                del self.blocks[number], heads[number]
         self._block_head_heap = [(item, number) for number, item in heads.items()]
         heapify(self._block_head_heap)
         self.count -= sum([run[COUNT] for _, run in matches])
