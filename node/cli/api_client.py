@@ -98,7 +98,7 @@ def fill_path(template: str, values: Mapping[str, object]) -> list[str]:
 def encode_path(path: Sequence[str], query: Mapping[str, str] | None, *, safe: str = "") -> str:
     """Bytes of the command line that are not UTF-8 go as they are. `safe` stays unquoted in the query."""
     where = "/api/" + "/".join(quote(segment, safe="", errors="surrogateescape") for segment in path)
-    return f"{where}?{urlencode(query, safe=safe, errors='surrogateescape')}" if query else where
+    return f"{where}?{urlencode(query, doseq=True, safe=safe, errors='surrogateescape')}" if query else where
 
 
 def without_unset(fields: Mapping[str, Any]) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from functools import partial
 from node.management import queue_moves, recovery, standbys
 from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.arrivals import ForwardingCounts, answer_forwarding_counts
+from node.management.api.resources.messages.bounds import QueueEnd, answer_queue_end
 from node.management.api.resources.messages.key_sample import SampleKeys, answer_sample
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.moved_ids import TranslateIds, answer_translation
@@ -28,6 +29,7 @@ from node.management.tap_queries import ReadTap, answer_tap
 
 def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) -> None:
     queries, view, actions = managed.queries, managed.view, managed.actions
+    queries.serve(QueueEnd, partial(answer_queue_end, view))
     queries.serve(MessageSearch, partial(answer_search, view))
     queries.serve(TranslateIds, partial(answer_translation, view))
     queries.serve(ForwardingCounts, partial(answer_forwarding_counts, view))

@@ -164,7 +164,7 @@ def test_browse_goes_on_until_it_has_enough(peer: type[Peer], capsys: pytest.Cap
         (200, json.dumps({"messages": found, "next": place, "unreadable": 0})) for found, place in pages
     ]
     assert main(["browse", "orders", "--count", "2", "--header", "a=b", "--newer", "9"]) == 0
-    requests = "GET /api/queues/%2F/orders/messages?header=a%3Db&age_s_max=9&truncate=60"
+    requests = "GET /api/queues/%2F/orders/messages?header=a%3Db&age_s_max=9&truncate=60&order=complete"
     assert peer.requests == [
         f"{requests}&count=2&from=",
         f"{requests}&count=2&from=2.1",
@@ -182,8 +182,8 @@ def test_messages_are_moved_until_none_is_left(peer: type[Peer], capsys: pytest.
     ]
     assert main(["move", "dead", "--to", "orders", "--key", "a"]) == 0
     assert peer.requests == [
-        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a"}',
-        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a", "from": "2.1"}',
+        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a", "limit": 10000}',
+        'POST /api/queues/%2F/dead/messages/move {"to": "orders", "routing_key": "a", "limit": 10000, "from": "2.1"}',
     ]
     assert capsys.readouterr().out == "6 messages moved from dead to orders\n"
 

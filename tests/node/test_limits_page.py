@@ -81,7 +81,7 @@ CONSTANTS = {
         "value of a parameter, as JSON": "broker.metadata.policies.parameter.VALUE_SIZE_MAX",
         "nesting of a parameter": "limits.PARAMETER_DEPTH_MAX",
         "rows per page": "management.api.responses.pagination.PAGE_SIZE_MAX",
-        "messages deleted or moved by one request": "management.api.resources.messages.message_ops.SELECTED_MAX",
+        "messages deleted or moved by one request": "management.api.resources.messages.selection.SELECTED_MAX",
     },
     "Shovels, federation and bridges": {
         "shovels, upstreams and bridges per cluster": "broker.metadata.state.links.LINK_PARAMETERS_MAX",

@@ -2,19 +2,16 @@
 
 import argparse
 import time
-from typing import Any
 
-from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count, parse_offset
+from node.cli.api_client import ApiClient, without_unset
+from node.cli.arguments import Commands, add_command, add_json, count, parse_offset
 from node.cli.listing import show
 from node.cli.output import Item, print_note
-from node.cli.quantities import duration_s
+from node.cli.selection import Reading, add_filters, filters_of
 from node.cli.times import TIME_HELP, format_span, parse_time_ms
 
 PREVIEW_BYTES = 60
 """So much of a message is in the table."""
-PAGE_SIZE_MAX = 500
-"""Messages that the API shows at once."""
 _COLUMNS = {
     "ID": "id",
     "STATE": "state",
@@ -42,80 +39,21 @@ def add_browse(commands: Commands) -> None:
         metavar="TIME",
         help=f"where to begin in a stream or in retained messages: {TIME_HELP}",
     )
-    browse.add_argument(
-        "--known-as", metavar="ID", help="only messages with this message, correlation or trace id"
-    )
     add_filters(browse, "retained")
     add_json(browse)
 
 
-def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
-    """Add the options that select messages of a queue."""
-    parser.add_argument(
-        "--id",
-        action="append",
-        help="a message, as the first column of warren browse names it; may be repeated",
-    )
-    parser.add_argument(
-        "--state",
-        choices=("ready", "unacked", "delayed", "held", *more_states),
-        help="only messages in this state; held is the old name of unacked",
-    )
-    parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
-    exchange = parser.add_argument(
-        "--exchange", metavar="NAME", help="only messages that came by this exchange"
-    )
-    add_name_completer(exchange, "exchanges")
-    parser.add_argument(
-        "--header", metavar="NAME[=VALUE]", help="only messages that have this header, or this value of it"
-    )
-    parser.add_argument("--text", help="only messages with this text in them")
-    parser.add_argument(
-        "--older",
-        type=duration_s,
-        metavar="DURATION",
-        help="only messages that came so long ago, such as 10min, or before",
-    )
-    parser.add_argument(
-        "--newer", type=duration_s, metavar="DURATION", help="only messages that came since then"
-    )
-
-
-def filters_of(options: argparse.Namespace) -> dict[str, str]:
-    """The filters that the user has set, as parameters of the API."""
-    filters = {
-        "state": "held" if options.state == "unacked" else options.state,  # nodes of all releases know "held"
-        "routing_key": options.key,
-        "exchange": options.exchange,
-        "header": options.header,
-        "text": options.text,
-        "age_s_min": options.older,
-        "age_s_max": options.newer,
-    }
-    return {name: str(value) for name, value in filters.items() if value is not None}
-
-
 def _browse(api: ApiClient, options: argparse.Namespace) -> None:
-    query = filters_of(options)
     starts = {"position": options.position, "offset": options.offset, "since_ms": options.since}
-    starts["known_as"] = options.known_as
-    query |= {name: str(value) for name, value in starts.items() if value is not None}
-    if options.id:
-        query["ids"] = ",".join(options.id)
+    query = filters_of(options) | without_unset(starts)
     if not options.json:
         query["truncate"] = str(PREVIEW_BYTES)
-    messages: list[dict[str, Any]] = []
-    cursor: str | None = ""
-    unreadable = 0
-    while cursor is not None and len(messages) < options.count:
-        query["count"] = str(min(options.count - len(messages), PAGE_SIZE_MAX))
-        page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor})
-        messages += page["messages"]
-        cursor, unreadable = page["next"], unreadable + page["unreadable"]
+    reading = Reading(api, options, query, options.count)
+    messages = [message for page in reading.pages() for message in page]
     show(options, messages, _COLUMNS, of="messages", derived=_derived_columns)
-    if unreadable:
-        print_note(f"{unreadable} messages cannot be read now")
-    if cursor is not None:
+    if reading.unreadable:
+        print_note(f"{reading.unreadable} messages cannot be read now")
+    if reading.has_more:
         print_note("there are more: see --count")
 
 

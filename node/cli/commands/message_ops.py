@@ -1,14 +1,23 @@
 """`warren remove`, `move`, `redrive` and `reschedule`: change single messages of a queue."""
 
 import argparse
+from collections import Counter
 from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import CommandHandler, Commands, add_command, add_name_completer, count
-from node.cli.commands.browse import add_filters, filters_of
-from node.cli.http_client import RequestError
-from node.cli.output import format_count, print_line, print_note
+from node.cli.http_client import RequestError, Unavailable
+from node.cli.output import format_count, print_line
 from node.cli.quantities import duration_ms
+from node.cli.selection import add_filters, change_selection
+
+WHY_LEFT = {
+    "unacked": "held by consumers: close their connections, and repeat the command",
+    "delayed": "delayed: moving those needs release 1.3 on all nodes",
+    "left": "without a queue to go back to: send them elsewhere with warren move",
+    "unreadable": "unreadable for now: repeat the command when warren status shows no repair",
+}
+"""By the number of the API that counts selected messages that stay in their queue."""
 
 
 def add_message_ops(commands: Commands) -> None:
@@ -44,80 +53,69 @@ def _add_message_command(
         "--all", action="store_true", help="all messages, or all that the other options leave"
     )
     parser.add_argument("--count", type=count, help="how many at most")
+    parser.add_argument("--dry-run", action="store_true", help="count the messages, and change nothing")
     add_filters(parser)
     return parser
 
 
 def _remove(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _apply_action(api, options, "delete", {})
-    print_line(f"{format_count(done['deleted'], 'message', 'd')} removed from {options.queue}")
+    _change(api, options, "delete", {}, done="deleted", what=f"removed from {options.queue}")
 
 
 def _move(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _apply_action(api, options, "move", {"to": options.to})
-    print_line(f"{format_count(done['moved'], 'message', 'd')} moved from {options.queue} to {options.to}")
-    _print_unstored(done, options.to)
+    _change(
+        api,
+        options,
+        "move",
+        {"to": options.to},
+        done="moved",
+        what=f"moved from {options.queue} to {options.to}",
+    )
 
 
 def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
-    done = _apply_action(api, options, "redrive", {})
-    print_line(f"{format_count(done['redriven'], 'message', 'd')} sent back from {options.queue}")
-    _print_unstored(done, "their queue")
-    if done["left"]:
-        print_note(
-            f"{format_count(done['left'], 'message', 'd')} stay: they came from no other queue, or it is gone"
-        )
-
-
-def _print_unstored(done: dict[str, int], target: str) -> None:
-    """Only a unique queue leads to these."""
-    if duplicates := done.get("duplicates"):
-        dropped = format_count(duplicates, "duplicate", "d")
-        print_line(f"{dropped} dropped: {target} had a message with the same x-deduplication-header")
-    if pending := done.get("pending"):
-        print_line(
-            f"{format_count(pending, 'message', 'd')} on the way: {target} will drop those that are duplicates"
-        )
+    _change(api, options, "redrive", {}, done="redriven", what=f"sent back from {options.queue}")
 
 
 def _reschedule(api: ApiClient, options: argparse.Namespace) -> None:
-    # One request: the next one would find the same messages again, at their new time.
-    done = _apply_action(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
-    print_line(f"{format_count(done['rescheduled'], 'message', 'd')} of {options.queue} rescheduled")
+    fields = {"delay_ms": options.delay_ms}
+    _change(api, options, "reschedule", fields, done="rescheduled", what="rescheduled")
 
 
-def _apply_action(
-    api: ApiClient,
-    options: argparse.Namespace,
-    action: str,
-    body: dict[str, Any],
-    *,
-    is_repeated: bool = True,
-) -> dict[str, int]:
-    """Repeat the request until all selected messages, or --count of them, are done. Returns the API's totals."""
-    body = {**body, **filters_of(options)}
-    if options.id:
-        body["ids"] = options.id
-    if options.all:
-        body["all"] = True
-    elif not body.keys() - {"to", "delay_ms", "state"}:
-        raise RequestError("say which messages: --all, --id, or an option such as --text")
-    totals: dict[str, int] = {}
-    left = options.count
-    while True:
-        if left is not None:
-            body["limit"] = left
-        response = api.post("queues", options.vhost or "/", options.queue, "messages", action, body=body)
-        cursor = response.pop("next")
-        for name, number in response.items():
-            totals[name] = totals.get(name, 0) + number
-        if left is not None:
-            left -= sum(response.values()) - response["unreadable"]
-        if cursor is None or not is_repeated or (left is not None and left <= 0):
-            break
-        body["from"] = cursor
-    if cursor is not None and left is None:
-        print_note("there are more: repeat the command")
-    if totals["unreadable"]:
-        print_note(f"{format_count(totals['unreadable'], 'message', 'd')} cannot be read now, and stay")
-    return totals
+def _change(
+    api: ApiClient, options: argparse.Namespace, action: str, fields: dict[str, Any], *, done: str, what: str
+) -> None:
+    """Print how many messages are changed, also after an interruption. Raises RequestError if some are left."""
+    totals = Counter[str]()
+    try:
+        change_selection(api, options, action, fields, done=done, totals=totals)
+    except (RequestError, KeyboardInterrupt) as error:
+        if totals:
+            # A request without a response may still have been carried out.
+            is_open = isinstance(error, Unavailable | KeyboardInterrupt)
+            _print_done(options, totals, done=done, what=what, prefix="at least " if is_open else "")
+        raise
+    _print_done(options, totals, done=done, what=what)
+    if reasons := [f"{totals[name]} {why}" for name, why in WHY_LEFT.items() if totals[name]]:
+        left = format_count(sum([totals[name] for name in WHY_LEFT]), "selected message", "d")
+        raise RequestError(
+            f"{left} {'would be ' if options.dry_run else ''}left in {options.queue}: {'; '.join(reasons)}"
+        )
+
+
+def _print_done(
+    options: argparse.Namespace, totals: Counter[str], *, done: str, what: str, prefix: str = ""
+) -> None:
+    messages = format_count(totals[done], "message", "d")
+    if done == "rescheduled":
+        messages += f" of {options.queue}"
+    print_line(f"{prefix}{messages} {'would be ' if options.dry_run else ''}{what}")
+    target = options.to if done == "moved" else "their queue"
+    # Only a unique queue leads to these.
+    if duplicates := totals["duplicates"]:
+        dropped = format_count(duplicates, "duplicate", "d")
+        print_line(f"{dropped} dropped: {target} had a message with the same x-deduplication-header")
+    if pending := totals["pending"]:
+        print_line(
+            f"{format_count(pending, 'message', 'd')} on the way: {target} will drop those that are duplicates"
+        )

@@ -95,6 +95,7 @@ WITHOUT_A_STEP = {
     "it changes nothing": (
         "POST auth/hash_password",
         *("PUT dry-run/policies/v/p", "DELETE dry-run/policies/v/p", "PATCH dry-run/queues/v/q"),
+        *[f"POST dry-run/queues/v/q/messages/{each}" for each in ("delete", "move", "redrive", "reschedule")],
         *("PUT dry-run/operator-policies/v/p", "DELETE dry-run/operator-policies/v/p"),
         *(
             "POST exchanges/v/x/route",

@@ -11,6 +11,7 @@ import pytest
 
 from cluster.membership import roster_changes
 from node.broker.metadata import changes
+from node.broker.version import Capability
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
 from node.system import cooperative
@@ -99,7 +100,8 @@ def test_browsing_gives_the_same_pages(
 ) -> None:
     monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", part_bytes_max)
     for query in ("", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"):
-        near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (cluster.near, cluster.far)]
+        near = cluster.near("GET", f"{QUEUE}/messages?{query}").json
+        far = cluster.far("GET", f"{QUEUE}/messages?{query}&until={near['until']}").json
         assert near["messages"], query
         assert (_messages(far), far["next"]) == (_messages(near), near["next"]), query
 
@@ -109,7 +111,8 @@ def test_a_search_in_parts_reads_no_more_than_one_in_place(
 ) -> None:
     monkeypatch.setattr(search, "SEARCHED_MAX", 6)
     monkeypatch.setattr(remote_search, "QUERY_TIME_BUDGET_S", 0)
-    near, far = [api("GET", f"{QUEUE}/messages?text=never").json for api in (cluster.near, cluster.far)]
+    near = cluster.near("GET", f"{QUEUE}/messages?text=never").json
+    far = cluster.far("GET", f"{QUEUE}/messages?text=never&until={near['until']}").json
     assert near["next"] is not None
     assert far == near
 
@@ -307,6 +310,7 @@ def test_search_of_a_queue_has_only_the_filters_of_release_0_4(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """That release fails on any other, and needs the first four."""
+    monkeypatch.setattr(Capability, "COMPLETE_SELECTIONS", cluster.far.view.metadata.version + 1)
     sent: list[Any] = []
     ask = cluster.far.node.queries.ask
     monkeypatch.setattr(

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable
 from contextlib import aclosing
 from dataclasses import fields, replace
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 from pydantic import Field
 
@@ -21,6 +21,7 @@ from node.management.api.request import ApiRequest
 from node.management.api.resource import LARGE_MESSAGE_BYTES, Payload, Resource
 from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
+from node.management.api.resources.messages.bounds import Bound
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.moved_ids import translate
 from node.management.api.resources.messages.payloads import show_payload
@@ -47,11 +48,25 @@ PAGE_BYTES_MAX = 1 << 20
 """Message bytes in one response. A longer payload is truncated."""
 CURSOR_GENERATION_SEPARATOR = "_"
 """In a cursor of a queue that has moved, its generation and the provenance of the next message follow this."""
+CURSOR_BOUND_SEPARATOR = "~"
+"""A cursor ends with this and the `Bound` of its selection."""
 
 
 class BrowseParams(SearchParams):
     count: Count = COUNT_DEFAULT
     truncate: Size = Field(PAGE_BYTES_MAX, description="Bytes of each payload to return.")
+    order: Literal["queue", "log", "complete"] = Field(
+        "queue",
+        description="`queue`: as consumers will get them, which may miss a message that changes its state meanwhile."
+        " `log`: as they came, each exactly once. `complete`: as `queue`, but it misses none, and may repeat ids.",
+    )
+
+
+class OpenSearch(NamedTuple):
+    """`bound` is None until all nodes know of bounds."""
+
+    search: Search
+    bound: Bound | None
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
@@ -61,33 +76,43 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
 
     @takes(query=BrowseParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Browse or search them without consuming. Returns one page, and the cursor `next`."""
+        """Browse or search them without consuming. Returns one page, and the cursor `next`.
+
+        Later pages leave out the messages that have come since the first. So does any request that passes `until` on.
+        """
         record = await authorized_queue(request)
-        params = request.params(BrowseParams)
+        params = _browse_params(request)
         if params.state == "retained":
             await request.require(Capability.REPLAY)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
-        search = await search_in(
-            request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX)
+        if params.order == "log":
+            await request.require(Capability.COMPLETE_SELECTIONS)
+        search, bound = await search_in(
+            request,
+            record,
+            params,
+            ordered_states={"queue": None, "log": (), "complete": tuple(MessageState)}[params.order],
+            count=count,
+            body_bytes_max=min(truncate, PAGE_BYTES_MAX),
         )
         now_ms = request.view.log_time(record.group)
         messages: list[dict[str, Any]] = []
-        left_bytes = PAGE_BYTES_MAX
+        left_bytes, ids = PAGE_BYTES_MAX, set[str]()
         async with aclosing(search.results()) as matches:
             async for each in matches:
+                if (browse_id := each.browse_id(request.view)) in ids:
+                    continue
+                ids.add(browse_id)
                 size_bytes = len(each.record.header) + min(each.size_bytes, truncate)
                 if len(messages) == count or (messages and size_bytes > left_bytes):
                     search.cursor = each.cursor
                     break
-                messages.append(
-                    {
-                        "id": each.browse_id(request.view),
-                        **_show(each, now_ms, min(truncate, left_bytes)),
-                    }
-                )
+                messages.append({"id": browse_id, **_show(each, now_ms, min(truncate, left_bytes))})
                 left_bytes -= size_bytes
                 await yield_if_due()
-        rest = await continuation(request, record, search)
+        rest = await continuation(request, record, search, bound)
+        if bound is not None:
+            rest["until"] = str(bound)
         await add_consumer_details(request, messages)
         return {"messages": messages, **rest}
 
@@ -103,12 +128,25 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
         params = SearchParams.parse(
             {"ids": request["id"], "state": _search_state_for_id(request["id"], record)}
         )
-        search = await search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
+        search, _ = await search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
         request.node.changes.check_not_moved(record)
         raise errors.not_found()
+
+
+def _browse_params(request: ApiRequest) -> BrowseParams:
+    """Only `header` may be repeated. Raises 400."""
+    given: dict[str, Any] = {}
+    for name, value in request.query.items():
+        if name == "header":
+            given.setdefault(name, []).extend([value] if value else [])
+        elif name in given:
+            raise errors.bad_request(f"the parameter {name} is given twice")
+        else:
+            given[name] = value
+    return BrowseParams.parse(given)
 
 
 def _search_state_for_id(message_id: str, record: QueueRecord) -> str:
@@ -166,13 +204,54 @@ async def search_in(
     params: SearchParams,
     states: tuple[MessageState, ...] = tuple(MessageState),
     *,
+    ordered_states: tuple[MessageState, ...] | None = None,
     count: int,
     body_bytes_max: int,
-) -> Search:
+) -> OpenSearch:
     """The requested search, restricted to `states`. Raises 400.
 
-    The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body.
+    The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body. For
+    `ordered_states` see `Filters`.
     """
+    filters = filters_in(record, params, states)
+    is_retained = MessageState.RETAINED in filters.states
+    if filters.more_headers or filters.message_id or params.until:
+        await request.require(Capability.COMPLETE_SELECTIONS)
+    position, _, until = (params.cursor or "").partition(CURSOR_BOUND_SEPARATOR)
+    cursor, made_in, provenance = _read_cursor(position) if params.cursor else (None, 0, NO_PROVENANCE)
+    bound = await _bound_of(request, record, params, until, is_retained=is_retained)
+    if cursor is not None and (cursor.state == MessageState.RETAINED) != is_retained:
+        raise errors.bad_request("from must be the next of an earlier response")
+    stats, generation = request.node.stats, 0
+    if not is_retained:  # an offset is the same in each shard
+        generation, places = await translate(stats, record, list(map(provenance_in, params.ids)))
+        if generation and places:
+            filters = replace(filters, names=records_by_command(places.values()), ids=sorted(params.ids))
+        if cursor is not None and made_in != generation:
+            _, places = await translate(stats, record, [provenance])
+            cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
+        bound = bound and await bound.in_generation(stats, record, generation)
+        # A rank among the ready messages exists only in the queue's order.
+        if bound is not None and ordered_states is not None and filters.position <= 1:
+            ordered = tuple([state for state in filters.states if state in ordered_states])
+            filters = replace(filters, ordered_states=ordered)
+    if cursor is not None and cursor.is_by_place and filters.ordered_states is None:
+        raise errors.bad_request("from must be the next of an earlier response, with the same parameters")
+    if bound is not None:
+        filters = replace(filters, end=bound.place.place, now_ms=bound.began_ms)
+    if record.group in request.view.shards:
+        return OpenSearch(local_search(request.view, record.group, record.uid, filters, cursor), bound)
+    search = RemoteSearch(
+        stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
+    )
+    search.generation = generation
+    return OpenSearch(search, bound)
+
+
+def filters_in(
+    record: QueueRecord, params: SearchParams, states: tuple[MessageState, ...] = tuple(MessageState)
+) -> Filters:
+    """What a request searches for in this queue or stream, restricted to `states`. Raises 400."""
     if record.settings.is_stream and params.state != "delayed":
         if params.state in ("unacked", "held"):
             raise errors.bad_request(
@@ -183,24 +262,19 @@ async def search_in(
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    cursor, made_in, provenance = _read_cursor(params.cursor) if params.cursor else (None, 0, NO_PROVENANCE)
-    if cursor is not None and (cursor.state == MessageState.RETAINED) != (params.state == "retained"):
-        raise errors.bad_request("from must be the next of an earlier response")
-    stats, generation = request.node.stats, 0
-    if params.state != "retained":  # an offset is the same in each shard
-        generation, places = await translate(stats, record, list(map(provenance_in, params.ids)))
-        if generation and places:
-            filters = replace(filters, names=records_by_command(places.values()), ids=sorted(params.ids))
-        if cursor is not None and made_in != generation:
-            _, places = await translate(stats, record, [provenance])
-            cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
-    if record.group in request.view.shards:
-        return local_search(request.view, record.group, record.uid, filters, cursor)
-    search = RemoteSearch(
-        stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
-    )
-    search.generation = generation
-    return search
+    return filters
+
+
+async def _bound_of(
+    request: ApiRequest, record: QueueRecord, params: SearchParams, in_cursor: str, *, is_retained: bool
+) -> Bound | None:
+    if in_cursor:
+        return Bound.parse(in_cursor, "from")
+    if params.until:
+        return Bound.parse(params.until, "until")
+    if request.metadata.version < Capability.COMPLETE_SELECTIONS:
+        return None
+    return await Bound.present(request.node.stats, record, is_retained=is_retained)
 
 
 def _read_cursor(text: str) -> tuple[Cursor, int, Provenance]:
@@ -215,22 +289,23 @@ def _read_cursor(text: str) -> tuple[Cursor, int, Provenance]:
     return cursor, numbers[0], Provenance._make(numbers[1:])
 
 
-def cursor_text(cursor: Cursor, generation: int, provenance: Provenance) -> str:
-    return (
-        f"{cursor}{CURSOR_GENERATION_SEPARATOR}{'.'.join(map(str, (generation, *provenance)))}"
-        if generation
-        else str(cursor)
-    )
+def cursor_text(cursor: Cursor, generation: int, provenance: Provenance, bound: Bound | None) -> str:
+    text = str(cursor)
+    if generation:
+        text += CURSOR_GENERATION_SEPARATOR + ".".join(map(str, (generation, *provenance)))
+    return text if bound is None else f"{text}{CURSOR_BOUND_SEPARATOR}{bound}"
 
 
-async def continuation(request: ApiRequest, record: QueueRecord, search: Search) -> dict[str, Any]:
+async def continuation(
+    request: ApiRequest, record: QueueRecord, search: Search, bound: Bound | None
+) -> dict[str, Any]:
     """End a search with `check_not_moved`. Returns the response fields needed to resume it, also after moves."""
     cursor = search.cursor
-    text = None if cursor is None else str(cursor)
+    text = None if cursor is None else cursor_text(cursor, 0, NO_PROVENANCE, bound)
     if cursor is not None and search.generation and cursor.state != MessageState.RETAINED:
         place = Provenance(search.generation, *cursor.position[3:])
         _, provenances = await translate(request.node.stats, record, [place], is_reverse=True)
-        text = cursor_text(cursor, search.generation, provenances[place])
+        text = cursor_text(cursor, search.generation, provenances[place], bound)
     request.node.changes.check_not_moved(record)
     return {"next": text, "unreadable": search.unreadable}
 
@@ -249,7 +324,7 @@ def _show(matches: FoundMessage, now_ms: int, size_max: int) -> dict[str, Any]:
         **show_payload(body, is_whole=size_max >= matches.size_bytes),
         **show_amqp10(properties, body),
     }
-    if run.state == MessageState.READY:
+    if run.state == MessageState.READY and matches.cursor.number:
         shown_message["position"] = matches.cursor.number
     if run.state == MessageState.RETAINED:
         shown_message |= {"offset": matches.cursor.position[2], "retained_at_ms": matches.ts}

@@ -61,13 +61,10 @@ class HistorySearch(Search):
     def _move_to(self, offset: int) -> None:
         self.cursor = Cursor(MessageState.RETAINED, position=(0, 0, offset, 0, 0, 0))
 
-    def _now_ms(self) -> int:
-        return self._view.log_time(self._group)
-
     def _first_offset(self, history: History) -> int:
         filters, since_ms = self.filters, self.filters.since_ms
         if filters.age_ms_max is not None:
-            since_ms = max(since_ms, self._now_ms() - filters.age_ms_max)
+            since_ms = max(since_ms, self._now_ms - filters.age_ms_max)
         stream, skipped = self._view.queues[self._group].stream(self._uid), filters.position - 1
         resumed = self._offset or (stream.offset_after(skipped) if stream else history.start + skipped)
         return max(resumed, filters.offset, history.position_at_time(since_ms))
@@ -76,9 +73,13 @@ class HistorySearch(Search):
         """The next messages that may match. None: there are no more."""
         offset, wanted, age_ms_min = self._offset, self.filters.offsets, self.filters.age_ms_min
         while history is not None and (extent := next(history.extents(offset), None)) is not None:
-            if age_ms_min and self._now_ms() - extent.ts < age_ms_min:
+            if age_ms_min and self._now_ms - extent.ts < age_ms_min:
                 break
             rest = extent.split(offset)[1] if offset > extent.start else extent
+            if (end := self.filters.end) is not None:
+                if rest.start >= end[0]:
+                    break
+                rest = rest.split(end[0])[0] if end[0] < rest.end else rest
             if wanted is None:
                 return rest
             if (at := bisect_left(wanted, rest.start)) == len(wanted):

@@ -1,48 +1,33 @@
 """`.../messages/delete`, `move`, `redrive` and `reschedule`: operations on individual messages.
 
 The body selects messages by `ids` or by search criteria. A request is one queue command, or one per target queue, so
-it is atomic even if a node dies.
+it is atomic even if a node dies. The same request below `/api/dry-run` only counts.
 """
 
-from contextlib import aclosing
 from functools import partial
-from typing import Annotated, Any
-
-from pydantic import BeforeValidator
+from typing import Any
 
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
-from node.broker.version import Capability
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Flag, Milliseconds, takes
+from node.management.api.parsing.models import Count, Milliseconds, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.arrivals import Arrivals
-from node.management.api.resources.messages.browse import (
-    authorized_queue,
-    change_messages,
-    continuation,
-    cursor_text,
-    search_in,
+from node.management.api.resources.messages.browse import authorized_queue, change_messages
+from node.management.api.resources.messages.search import FoundMessage
+from node.management.api.resources.messages.selection import (
+    WAITING,
+    SelectedPage,
+    Selection,
+    count_escaped,
+    select,
 )
-from node.management.api.resources.messages.search import FoundMessage, SearchParams
-from node.management.api.resources.topology.queues import refuse_stream
-from node.management.interfaces import QueueMovedError
+from node.management.interfaces import QueueMovedError, UnansweredError
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
-
-SELECTED_MAX = 10_000
-"""Messages that one request changes."""
-
-
-class Selection(SearchParams):
-    """Which messages an operation applies to."""
-
-    may_be_empty = False
-    all: Annotated[Flag, BeforeValidator(lambda value: value in (True, "true"))] = False
-    limit: Count = SELECTED_MAX
 
 
 class MoveBody(Selection):
@@ -59,17 +44,12 @@ class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
 
     @takes(Selection)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Delete them."""
-        record = await authorized_queue(request)
-        matches, rest, _ = await _select(
-            request, request.body(Selection), record, MessageState.READY, MessageState.DELAYED
-        )
-        deleted = await _submit(request, record, MessageAction.DELETE, 0, matches)
-        return {"deleted": deleted, **rest}
+        """Delete them. Repeat the request `from` its `next`. `unacked` counts those that stay with a consumer."""
+        return await _delete(request, is_dry_run=False)
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
-    """Ready messages, selected by `ids`, by search criteria or by `all`."""
+    """Ready and delayed messages, selected by `ids`, by search criteria or by `all`."""
 
     @takes(MoveBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
@@ -77,17 +57,7 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
 
         If that is unique, `duplicates` counts those that it has dropped, and `pending` those that have not arrived yet.
         """
-        body = request.body(MoveBody)
-        record = await authorized_queue(request)
-        target = await authorized_queue(request, action="write", name=body.to)
-        if target.uid == record.uid:
-            raise errors.bad_request("the messages are in this queue")
-        matches, rest, _ = await _select(request, body, record, MessageState.READY)
-        arrivals, to = Arrivals(request, record), f" to queue {body.to!r}"
-        await arrivals.follow(
-            target, partial(_submit, request, record, MessageAction.MOVE, target.uid, matches, to=to)
-        )
-        return {"moved": arrivals.stored, **arrivals.fields, **rest}
+        return await _move(request, is_dry_run=False)
 
 
 class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
@@ -99,34 +69,7 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
 
         `duplicates` and `pending` are as for a move.
         """
-        record = await authorized_queue(request)
-        matches, rest, generation = await _select(
-            request, request.body(Selection), record, MessageState.READY
-        )
-        by_origin: dict[str, list[FoundMessage]] = {}
-        for each in matches:
-            origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
-            by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
-        targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
-        for name, dead_letters in by_origin.items():
-            target = request.metadata.topology.queue(record.vhost, name)
-            if target is not None and not target.exclusive:
-                # All permissions are checked before anything is sent.
-                targets.append((await authorized_queue(request, action="write", name=name), dead_letters))
-        arrivals = Arrivals(request, record)
-        for target, dead_letters in targets:
-            to = f" back to queue {target.name!r}"
-            send = partial(_submit, request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to)
-            try:
-                await arrivals.follow(target, send)
-            except QueueMovedError:
-                if not arrivals.taken:
-                    raise
-                # The caller learns what is done, and that there is more.
-                rest["next"] = cursor_text(matches[0].cursor, generation, matches[0].provenance)
-                break
-        left = len(matches) - sum([len(dead_letters) for _, dead_letters in targets])
-        return {"redriven": arrivals.stored, "left": left, **arrivals.fields, **rest}
+        return await _redrive(request, is_dry_run=False)
 
 
 class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/reschedule"):
@@ -134,61 +77,164 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
 
     @takes(RescheduleBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Make them ready after `delay_ms`, or at `deliver_at_ms`."""
-        # It is a move within one queue: messages are taken out, and put back with another time.
-        await authorized_queue(request)
-        record = await authorized_queue(request, action="write")
-        body = request.body(RescheduleBody)
-        given = body.model_fields_set
-        if ("delay_ms" in given) == ("deliver_at_ms" in given):
-            raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
-        now_ms = request.view.log_time(record.group)
-        due = now_ms + body.delay_ms if "delay_ms" in given else body.deliver_at_ms
-        if due > DELIVER_AT_MS_MAX:
-            raise errors.bad_request("that is after the year 9999")
-        states = (
-            (MessageState.DELAYED, MessageState.READY)
-            if given & {"ids", "state"}
-            else (MessageState.DELAYED,)
+        """Make them ready at `deliver_at_ms`, or `delay_ms` after the selection began."""
+        return await _reschedule(request, is_dry_run=False)
+
+
+class DeleteMessagesDryRun(
+    Resource, path="dry-run/queues/{vhost}/{queue}/messages/delete", serves_retired=True
+):
+    """What a deletion of messages would do."""
+
+    @takes(Selection)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Count them, and change nothing."""
+        return await _delete(request, is_dry_run=True)
+
+
+class MoveMessagesDryRun(Resource, path="dry-run/queues/{vhost}/{queue}/messages/move", serves_retired=True):
+    """What a move of messages would do."""
+
+    @takes(MoveBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Count them, and change nothing."""
+        return await _move(request, is_dry_run=True)
+
+
+class RedriveMessagesDryRun(
+    Resource, path="dry-run/queues/{vhost}/{queue}/messages/redrive", serves_retired=True
+):
+    """What a redrive would do."""
+
+    @takes(Selection)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Count the dead letters, and change nothing."""
+        return await _redrive(request, is_dry_run=True)
+
+
+class RescheduleMessagesDryRun(
+    Resource, path="dry-run/queues/{vhost}/{queue}/messages/reschedule", serves_retired=True
+):
+    """What rescheduling messages would do."""
+
+    @takes(RescheduleBody)
+    async def post(self, request: ApiRequest) -> dict[str, Any]:
+        """Count them, and change nothing."""
+        return await _reschedule(request, is_dry_run=True)
+
+
+async def _delete(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
+    record = await authorized_queue(request)
+    page = await select(request, request.body(Selection), record, is_ordered=not is_dry_run)
+    if is_dry_run:
+        return {"deleted": len(page.matches), **page.rest}
+    deleted = await _submit(request, record, page, page.matches, action=MessageAction.DELETE)
+    return {"deleted": deleted, **page.rest}
+
+
+async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
+    body = request.body(MoveBody)
+    record = await authorized_queue(request)
+    target = await authorized_queue(request, action="write", name=body.to)
+    if target.uid == record.uid:
+        raise errors.bad_request("the messages are in this queue")
+    page = await select(request, body, record, changeable=(MessageState.READY,), is_ordered=not is_dry_run)
+    if is_dry_run:
+        return {"moved": len(page.matches), **page.rest}
+    arrivals, to = Arrivals(request, record), f" to queue {body.to!r}"
+    send = partial(
+        _submit, request, record, page, page.matches, action=MessageAction.MOVE, value=target.uid, to=to
+    )
+    await arrivals.follow(target, send)
+    return {"moved": arrivals.stored, **arrivals.fields, **page.rest}
+
+
+async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
+    record = await authorized_queue(request)
+    body, changeable = request.body(Selection), (MessageState.READY,)
+    page = await select(request, body, record, changeable=changeable, is_ordered=not is_dry_run)
+    by_origin: dict[str, list[FoundMessage]] = {}
+    for each in page.matches:
+        origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
+        by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
+    targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
+    left = 0
+    for name, dead_letters in by_origin.items():
+        target = request.metadata.topology.queue(record.vhost, name)
+        if target is not None and not target.exclusive:
+            # All permissions are checked before anything is sent.
+            targets.append((await authorized_queue(request, action="write", name=name), dead_letters))
+        else:
+            left += page.count_final(dead_letters)
+    if is_dry_run:
+        return {
+            "redriven": sum([len(dead_letters) for _, dead_letters in targets]),
+            "left": left,
+            **page.rest,
+        }
+    arrivals = Arrivals(request, record)
+    for target, dead_letters in targets:
+        to = f" back to queue {target.name!r}"
+        send = partial(
+            _submit,
+            request,
+            record,
+            page,
+            dead_letters,
+            action=MessageAction.REDRIVE,
+            value=target.uid,
+            to=to,
         )
-        matches, rest, _ = await _select(request, body, record, *states)
-        changed = await _submit(request, record, MessageAction.DELAY, due, matches)
-        return {"rescheduled": changed, **rest}
+        try:
+            await arrivals.follow(target, send)
+        except QueueMovedError:
+            if not arrivals.taken:
+                raise
+            page.repeat()  # the caller learns what is done, and that there is more
+            left = 0
+            break
+    return {"redriven": arrivals.stored, "left": left, **arrivals.fields, **page.rest}
 
 
-async def _select(
-    request: ApiRequest, body: Selection, record: QueueRecord, *states: MessageState
-) -> tuple[list[FoundMessage], dict[str, Any], int]:
-    """The selected messages that are in one of `states`, the `continuation`, and the generation of the queue.
-
-    Raises 400 if there is no criterion or another state.
-    """
-    refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
-    await request.require(Capability.QUEUE_OPERATIONS)
-    limit = min(body.limit, SELECTED_MAX)
-    search = await search_in(request, record, body, states, count=limit, body_bytes_max=0)
-    if not (search.filters.has_criteria or body.all):
-        raise errors.bad_request("select the messages with ids, search criteria or all")
-    matches: list[FoundMessage] = []
-    async with aclosing(search.results()) as messages:
-        async for each in messages:
-            if len(matches) == limit:
-                search.cursor = each.cursor
-                break
-            matches.append(each)
-    return matches, await continuation(request, record, search), search.generation
+async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
+    # It is a move within one queue: messages are taken out, and put back with another time.
+    await authorized_queue(request)
+    record = await authorized_queue(request, action="write")
+    body = request.body(RescheduleBody)
+    given = body.model_fields_set
+    if ("delay_ms" in given) == ("deliver_at_ms" in given):
+        raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
+    delay_ms = body.delay_ms if "delay_ms" in given else None
+    takes_ready = body.state == "ready" or ("ids" in given and body.state is None)
+    page = await select(
+        request,
+        body,
+        record,
+        states=(MessageState.HELD, *WAITING) if takes_ready else (MessageState.DELAYED,),
+        is_ordered=not (is_dry_run or takes_ready),
+        delay_ms=delay_ms,
+        due_ms=body.deliver_at_ms,
+    )
+    due = body.deliver_at_ms if delay_ms is None else page.began_ms + delay_ms
+    if due > DELIVER_AT_MS_MAX:
+        raise errors.bad_request("that is after the year 9999")
+    if is_dry_run:
+        return {"rescheduled": len(page.matches), **page.rest}
+    changed = await _submit(request, record, page, page.matches, action=MessageAction.DELAY, value=due)
+    return {"rescheduled": changed, **page.rest}
 
 
 async def _submit(
     request: ApiRequest,
     record: QueueRecord,
-    action: MessageAction,
-    value: int,
+    page: SelectedPage,
     matches: list[FoundMessage],
     *,
+    action: MessageAction,
+    value: int = 0,
     to: str = "",
 ) -> int:
-    """Submit the operation. Returns how many of the messages were still in the queue."""
+    """Submit the operation for some messages of a page. Returns how many of them still waited in the queue."""
     if not matches:
         return 0
     ranges = _ranges(matches)
@@ -201,7 +247,16 @@ async def _submit(
         action=f"{action.name.lower()}_messages",
         count=int,
     )
-    return 0 if isinstance(reply, Rejection) else reply  # refused: the queue has just been deleted
+    if isinstance(reply, Rejection):  # the queue has just been deleted
+        return 0
+    done: int = reply
+    if done < len(matches):
+        staying = (MessageState.HELD,) if action == MessageAction.DELAY else (MessageState.HELD, *WAITING)
+        try:
+            await count_escaped(request, record, page, matches, staying)
+        except UnansweredError:  # the command is applied, so the request has not failed
+            page.add_left("unacked", min(len(matches) - done, page.count_final(matches)))
+    return done
 
 
 def _ranges(matches: list[FoundMessage]) -> list[MessageRange]:

@@ -82,6 +82,8 @@ class RemoteSearch(Search):
         parts, size_bytes = [found.record.body], len(found.record.body)
         index, command_offset, record = found.cursor.position[3:]
         only = Filters(self.filters.states, names={(index, command_offset): frozenset([record])})
+        if found.cursor.is_by_place:
+            only = replace(only, ordered_states=())
         if found.run.state == MessageState.RETAINED:
             only = Filters(self.filters.states, offsets=[found.cursor.position[2]])
         while size_bytes < min(found.size_bytes, self._body_bytes_max):
@@ -183,11 +185,14 @@ def _pack_filters(filters: Filters) -> Row:
 
 
 def _unpack_filters(row: Row) -> Filters:
-    names = row["names"]
+    names, ordered = row["names"], row.get("ordered_states")
     return replace(
         Filters(**row),
         states=tuple(map(MessageState, row["states"])),
         header=row["header"] and tuple(row["header"]),
         text=None if row["text"] is None else bytes.fromhex(row["text"]),
+        more_headers=tuple(map(tuple, row.get("more_headers", ()))),
+        end=row.get("end") and tuple(row["end"]),
+        ordered_states=None if ordered is None else tuple(map(MessageState, ordered)),
         names=None if names is None else {(each[0], each[1]): frozenset(each[2:]) for each in names},
     )

@@ -2,6 +2,9 @@
 
 Inspecting a message reads its log entry, so a search is bounded and returns a cursor from which the next one
 resumes. It yields to the event loop as it goes.
+
+A search walks the queue in its order. A message that changes its state may escape that walk. So a complete search
+then walks it by the places in the log, which meets each message once.
 """
 
 import json
@@ -10,17 +13,26 @@ import time
 from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Decimal as DecimalNumber
 from itertools import chain
-from typing import Annotated, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
-from pydantic import BeforeValidator, Field
+from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
-from node.broker.queues.browse import START_POSITION, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.queues.browse import (
+    START_POSITION,
+    BrowsedRun,
+    MessageState,
+    Position,
+    cursor_after,
+    empty_steps,
+)
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
+from node.broker.queues.log_order import browse_by_place, is_in_log_order
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
@@ -35,6 +47,7 @@ from node.management.api.parsing.models import (
     is_number,
 )
 from node.management.view.node import NodeView
+from node.message.field_types import Decimal, shown
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
@@ -44,6 +57,10 @@ SEARCHED_MAX = 10_000
 """Messages that one search reads."""
 SEARCHED_BYTES_MAX = 64 << 20
 """Bytes of log entries that one search reads."""
+ENTRY_DISCOUNT = 16
+"""A queue's order may jump between entries. So beside the messages that it reads, only this part of each counts."""
+HEADERS_MAX = 32
+"""Header filters of one search."""
 STATES = {
     "unacked": (MessageState.HELD,),
     "held": (MessageState.HELD,),
@@ -53,10 +70,31 @@ STATES = {
     "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
 }
 """By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
+BY_PLACE_SUFFIX = "p"
 UINT64_LIMIT = 1 << 64
 NUMBER_DIGITS_MAX = len(str(UINT64_LIMIT))
 MessagePlace = tuple[int, int, int]
 """Log index, command offset and record of a message."""
+
+
+def _header_filters(value: Any) -> list[str]:
+    given = [value] if isinstance(value, str) else value
+    if (
+        not isinstance(given, list)
+        or len(given) > HEADERS_MAX
+        or not all(isinstance(each, str) for each in given)
+    ):
+        raise ValueError(f"a string, or a list of at most {HEADERS_MAX} strings")
+    if not all(each.partition("=")[0] for each in given):
+        raise ValueError("name or name=value, with a name that is not empty")
+    return given
+
+
+HeaderFilters = Annotated[
+    list[str],
+    PlainValidator(_header_filters),
+    WithJsonSchema({"oneOf": [{"type": "string"}, {"type": "array", "items": {"type": "string"}}]}),
+]
 
 
 class SearchParams(Model):
@@ -68,9 +106,10 @@ class SearchParams(Model):
     ] = Field(None, description="`held` is a deprecated alias of `unacked`. All in a stream are `retained`.")
     routing_key: str | None = None
     exchange: str | None = None
-    header: str | None = Field(None, description="`name`, or `name=value`.")
+    header: HeaderFilters = Field([], description="`name`, or `name=value`. Of several, all must match.")
     text: str | None = Field(None, description="A substring of the payload.")
     known_as: str | None = Field(None, description="A message id, a correlation id or a trace id.")
+    message_id: str | None = Field(None, description="The property that the publisher has set.")
     age_s_min: Seconds = 0
     age_s_max: Seconds | None = None
     position: Count = Field(1, description="The first ready message to include; 1 is the head of the queue.")
@@ -78,6 +117,9 @@ class SearchParams(Model):
     since_ms: LongCount = Field(0, description="Only those retained since then, in ms since the epoch.")
     ids: CommaStrings = Field([])
     cursor: str | None = Field(None, alias="from", description="`next` of the previous response.")
+    until: str | None = Field(
+        None, description="That of an earlier browse: only messages that were there then."
+    )
 
 
 class Cursor(NamedTuple):
@@ -85,22 +127,25 @@ class Cursor(NamedTuple):
 
     Args:
         state: any but AHEAD.
-        number: the 1-based rank of the next ready message.
+        number: the 1-based rank of the next ready message. 0: it is not known.
         position: see `browse`.
+        is_by_place: the walk in the queue's order is over. Of `position`, only the place says where to go on.
     """
 
     state: MessageState
     number: int = 1
     position: Position = START_POSITION
+    is_by_place: bool = False
 
     def __str__(self) -> str:
         """The opaque `next` and `from` of the API."""
-        return ".".join(map(str, (int(self.state), self.number, *self.position)))
+        text = ".".join(map(str, (int(self.state), self.number, *self.position)))
+        return text + BY_PLACE_SUFFIX if self.is_by_place else text
 
     @classmethod
     def parse(cls, text: str) -> "Cursor":
         """Read what `str` wrote. Raises 400."""
-        parts = text.split(".")
+        parts = text.removesuffix(BY_PLACE_SUFFIX).split(".")
         numbers = [int(part) for part in parts if is_number(part, NUMBER_DIGITS_MAX)]
         if (
             len(numbers) != len(parts)
@@ -114,6 +159,7 @@ class Cursor(NamedTuple):
             MessageState(state),
             number,
             (position[0], position[1], position[2], position[3], position[4], position[5]),
+            text.endswith(BY_PLACE_SUFFIX),
         )
 
 
@@ -123,7 +169,7 @@ class Filters:
 
     Args:
         states: in the order in which they are searched.
-        header: its name, and its value if that matters.
+        header, more_headers: each has its name, and its value if that matters.
         text: in the body.
         age_ms_min, age_ms_max: how long the message has been in the queue.
         position: of the first ready message to include; 1 is the next one that a consumer gets.
@@ -132,6 +178,10 @@ class Filters:
         offsets: what `names` is for others, in ascending order.
         known_as: see `MessageIds.has`.
         ids: those that `names` stand for, unless they are only places. A message must have one of them.
+        end: only messages before this place. For retained ones, its first number is an offset.
+        now_ms: ages count up to this time. 0: up to the present.
+        ordered_states: if it is set, the search is complete, and only these are first walked in the queue's order.
+        except_due_ms: not the messages that are delayed until this time.
     """
 
     states: tuple[MessageState, ...]
@@ -148,11 +198,18 @@ class Filters:
     offsets: Sequence[int] | None = None
     known_as: str | None = None
     ids: Sequence[str] | None = None
+    more_headers: tuple[tuple[str, str | None], ...] = ()
+    message_id: str | None = None
+    end: MessagePlace | None = None
+    now_ms: int = 0
+    ordered_states: tuple[MessageState, ...] | None = None
+    except_due_ms: int = 0
 
     @classmethod
     def of(cls, params: SearchParams) -> "Filters":
         """Raises 400."""
-        name, equals, value = (params.header or "").partition("=")
+        parts = [each.partition("=") for each in params.header]
+        headers = [(name, value if equals else None) for name, equals, value in parts]
         has_ids, is_retained = "ids" in params.model_fields_set, params.state == "retained"
         if params.model_fields_set & {"offset", "since_ms"} and not is_retained:
             raise errors.bad_request(
@@ -162,7 +219,7 @@ class Filters:
             STATES[params.state or ""],
             params.routing_key,
             params.exchange,
-            (name, value if equals else None) if name else None,
+            headers[0] if headers else None,
             check_unicode("text", params.text) if params.text else None,
             1000 * params.age_s_min,
             None if params.age_s_max is None else 1000 * params.age_s_max,
@@ -173,15 +230,16 @@ class Filters:
             sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
             checked_id("known_as", params.known_as) if params.known_as else None,
             sorted(params.ids) if any(map(_id_has_timestamp, params.ids)) else None,
+            tuple(headers[1:]),
+            check_unicode("message_id", params.message_id).decode("utf-8", "surrogateescape")
+            if params.message_id
+            else None,
         )
 
-    @property
-    def has_criteria(self) -> bool:
-        """Whether there is any criterion besides the state."""
-        return self != Filters(self.states)
-
     def may_match_run(self, run: BrowsedRun) -> bool:
-        """Whether a run may contain one of the requested ids."""
+        """Whether a run may contain one of the requested ids, and is not excepted."""
+        if run.state == MessageState.DELAYED and run.position[0] == self.except_due_ms:
+            return False
         if self.names is None:
             return True
         first = run.position[5]
@@ -206,6 +264,11 @@ class Filters:
             and self.exchange in (None, record.exchange)
             and (self.text is None or self.text in record.body)
             and (self.header is None or _has_header(record.properties, *self.header))
+            and (
+                not self.more_headers
+                or all(_has_header(record.properties, *each) for each in self.more_headers)
+            )
+            and (self.message_id is None or ids_of(record).message_id == self.message_id)
             and (
                 self.known_as is None
                 or (may_have_id(record.header, self.known_as) and ids_of(record).has(self.known_as))
@@ -262,7 +325,12 @@ def _has_header(properties: BasicProperties, name: str, value: str | None) -> bo
     if name not in headers or value is None:
         return name in headers
     actual = headers[name]
-    return value == actual if isinstance(actual, str) else value == json.dumps(actual, default=str)
+    if isinstance(actual, Decimal) and value == f"{DecimalNumber(actual.value).scaleb(-actual.scale):f}":
+        return True
+    if isinstance(actual, str) and value == actual:
+        return True
+    as_shown = shown(actual)
+    return value == (as_shown if isinstance(as_shown, str) else json.dumps(as_shown))
 
 
 class FoundMessage(NamedTuple):
@@ -321,6 +389,8 @@ class Search:
         self.ends_s = math.inf
         # The index of the last entry, and whether it may have the wanted id.
         self._last_scanned_entry = (0, True)
+        self._has_advanced = False
+        self._entry_discount = 1 if MessageState.RETAINED in filters.states else ENTRY_DISCOUNT
 
     @property
     def has_budget(self) -> bool:
@@ -330,32 +400,82 @@ class Search:
         """The matches, until the queue ends or a limit is reached."""
         machine = self._machine
         assert machine is not None, "else it would be a RemoteSearch"
-        assert self.cursor is not None, "a search is used once"
-        first = self.cursor
-        for state in self.filters.states:
-            if state < first.state:
+        for step in self._steps(machine):
+            await yield_if_due()
+            if self._view.queues.get(self._group) is not machine:
+                return  # the replica has moved away, and the caller resumes on another
+            if self._skip(step):
+                if not self.has_budget:
+                    return
                 continue
-            self.cursor = first if state == first.state else Cursor(state)
-            for step in machine.browse(self._uid, state, self.cursor.position):
-                await yield_if_due()
-                if self._view.queues.get(self._group) is not machine:
-                    return  # the replica has moved away, and the caller resumes on another
-                if self._skip(step):
-                    if not self.has_budget:
+            for run in step:
+                if not self._begin(run):
+                    return
+                while (messages := self._try_read(run)) is None:
+                    await self._view.await_disk_read()
+                    if self._view.queues.get(self._group) is not machine:
                         return
-                    continue
-                for run in step:
-                    while (messages := self._try_read(run)) is None:
-                        await self._view.await_disk_read()
-                        if self._view.queues.get(self._group) is not machine:
-                            return
-                    for message in messages:
-                        if message is not None:
-                            yield message
-                        await yield_if_due()
-                    if not self.has_budget or self._group not in self._view.queues:
-                        return
+                for message in messages:
+                    if message is not None:
+                        yield message
+                    await yield_if_due()
+                if self._is_within(run) or self._group not in self._view.queues:
+                    return
         self.cursor = None
+
+    def is_final(self, cursor: Cursor) -> bool:
+        """Whether this is the last time that the search meets the message at a cursor."""
+        return cursor.is_by_place or self.filters.ordered_states is None
+
+    def _steps(self, machine: QueueMachine) -> Iterator[list[BrowsedRun]]:
+        """The runs from the cursor on that lie before `Filters.end`."""
+        assert self.cursor is not None, "a search is used once"
+        end = self.filters.end
+        for step in self._walks(machine, self.cursor):
+            if end is None or not step:
+                yield step
+                continue
+            earlier = [_part_before(run, end) for run in step if run.position[3:] < end]
+            yield earlier
+            if self.cursor.is_by_place and len(earlier) < len(step):
+                return
+
+    def _walks(self, machine: QueueMachine, first: Cursor) -> Iterator[list[BrowsedRun]]:
+        if (queue := machine.stored_queues().get(self._uid)) is None:
+            return
+        filters, is_complete = self.filters, self.filters.ordered_states is not None
+        states = filters.states if filters.ordered_states is None else filters.ordered_states
+        is_new = first == Cursor(filters.states[0])
+        if is_complete and is_new and states and (yield from empty_steps(is_in_log_order(queue, states))):
+            first = first._replace(is_by_place=True)  # one walk does for both
+        if not first.is_by_place:
+            for state in states:
+                if state >= first.state:
+                    self.cursor = first if state == first.state else Cursor(state)
+                    yield from machine.browse(self._uid, state, self.cursor.position)
+            first = Cursor(filters.states[0], number=0, is_by_place=True)
+        if is_complete:
+            self.cursor = first
+            yield from browse_by_place(queue, filters.states, first.position[3:])
+
+    def _begin(self, run: BrowsedRun) -> bool:
+        """Move the cursor to a run. Returns whether it may be read.
+
+        A search ends here, and not behind the run before, because its caller may remove that one.
+        """
+        assert self.cursor is not None, "the search is not over"
+        self._advance(run, self.cursor.number, 0)
+        had_advanced, self._has_advanced = self._has_advanced, True
+        return self.has_budget or not had_advanced
+
+    def _is_within(self, run: BrowsedRun) -> bool:
+        """Whether the budget has ended before the last message of the run that was read."""
+        assert self.cursor is not None, "the search is not over"
+        return self.cursor.position[5] < run.position[5] + run.messages
+
+    @property
+    def _now_ms(self) -> int:
+        return self.filters.now_ms or self._view.log_time(self._group)
 
     def _try_read(self, run: BrowsedRun) -> Iterator[FoundMessage | None] | None:
         """Begin to read a run. None: its entry is on its way from the disk."""
@@ -368,7 +488,7 @@ class Search:
     def _skip(self, step: Sequence[BrowsedRun]) -> bool:
         """Skip a step of ready messages that all precede the requested position. Returns whether it did."""
         assert self.cursor is not None, "the search is not over"
-        if not step or step[0].state != MessageState.READY:
+        if not step or step[0].state != MessageState.READY or self.cursor.is_by_place:
             return False
         end = self.cursor.number + sum([run.messages for run in step])
         if end > self.filters.position:
@@ -382,7 +502,7 @@ class Search:
         number = self.cursor.number
         skipped = (
             min(max(self.filters.position - number, 0), run.messages)
-            if run.state == MessageState.READY
+            if run.state == MessageState.READY and not self.cursor.is_by_place
             else 0
         )
         entry = self._entry(run, skipped) if self.filters.may_match_run(run) else None
@@ -392,7 +512,7 @@ class Search:
         if (
             entry is None
             or self._count_if_lost(entry, run)
-            or not self.filters.matches_age(self._view.log_time(self._group) - ts)
+            or not self.filters.matches_age(max(self._now_ms - ts, 0))
         ):
             self._advance(run, number, run.messages)
             yield None
@@ -403,6 +523,7 @@ class Search:
             if self.left <= 0:
                 return
             self.left -= 1
+            self.left_bytes -= len(message.header) + len(message.body)
             at = record_number - record
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
@@ -424,15 +545,25 @@ class Search:
 
     def _advance(self, run: BrowsedRun, number: int, passed: int) -> Cursor:
         """Move the cursor past the first `passed` messages of a run."""
+        assert self.cursor is not None, "the search is not over"
         state = MessageState.HELD if run.state == MessageState.AHEAD else run.state
-        self.cursor = Cursor(state, number + passed, cursor_after(run, passed))
+        is_by_place = self.cursor.is_by_place
+        if not is_by_place or (number and state == MessageState.READY):
+            number += passed
+        self.cursor = Cursor(state, number, cursor_after(run, passed), is_by_place)
         return self.cursor
 
     def _count_if_lost(self, entry: Entry, run: BrowsedRun) -> bool:
         """Whether the queue has moved without these messages."""
         is_lost = entry.kind != EntryKind.HOLLOW and is_placeholder(entry.data, run.position[4])
-        self.unreadable += run.messages * is_lost
+        if is_lost:
+            self._count_unreadable(run)
         return is_lost
+
+    def _count_unreadable(self, run: BrowsedRun) -> None:
+        assert self.cursor is not None, "the search is not over"
+        if self.is_final(self.cursor):
+            self.unreadable += run.messages
 
     def _entry(self, run: BrowsedRun, skipped: int) -> Entry | None:
         """The log entry of a run; None if the whole run is skipped, or the entry is unreadable or has no match."""
@@ -443,15 +574,22 @@ class Search:
         except ReadPending:
             raise
         except (RepairPending, LostEntry):
-            self.unreadable += run.messages
+            self._count_unreadable(run)
             return None
         except KeyError:
             return None  # its last message has just left the queue
         if self._last_scanned_entry[0] != entry.index:
-            self.left_bytes -= len(entry.data)
-        if (wanted := self.filters.known_as) is not None and self._last_scanned_entry[0] != entry.index:
-            self._last_scanned_entry = (entry.index, may_have_id(entry.data, wanted))
+            wanted = self.filters.known_as
+            self.left_bytes -= len(entry.data) // (self._entry_discount if wanted is None else 1)
+            self._last_scanned_entry = (entry.index, wanted is None or may_have_id(entry.data, wanted))
         return entry if self._last_scanned_entry[1] else None
+
+
+def _part_before(run: BrowsedRun, end: MessagePlace) -> BrowsedRun:
+    """The run must begin before that place."""
+    if run.position[3:5] != end[:2]:
+        return run
+    return run._replace(messages=min(run.messages, end[2] - run.position[5]))
 
 
 def _provenance_and_time(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:

@@ -1,0 +1,155 @@
+"""Browses a queue by the places of its messages in the log, whatever their states.
+
+A message keeps its place while it is delivered, returned, delayed or overtaken. So this order meets each message once,
+however the queue changes between two steps, and on whichever replica it goes on.
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Container, Iterator
+from functools import partial
+from operator import attrgetter, itemgetter
+from typing import Final, NamedTuple
+
+from cluster.replication.steps import Steps
+from node.broker.queues.browse import (
+    RUNS_AT_ONCE,
+    BrowsedRun,
+    MessageState,
+    browsed_run,
+    empty_steps,
+    held_chunks,
+    without_first,
+)
+from node.broker.queues.sequence import SKIPPED_AT_ONCE, Chunk, ascends, chunks_of, sequence_of
+from node.broker.queues.state import columns, packed
+from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder
+from node.broker.queues.state.queue import Queue
+from node.broker.queues.state.returned import Place
+from node.broker.queues.state.runs import LOG_INDEX, Run
+
+WINDOW_RUNS_MIN = 512
+WINDOW_RUNS_MAX = 8192
+"""About so many runs are sorted at once. The first window is small, because a page may need only a few."""
+WINDOW_GROWTH: Final = 16
+_LAST_INDEX: Final = 1 << 64
+
+
+class _Source(NamedTuple):
+    """Some runs whose log indexes lie from `low` to `high`. `read` returns those from one index to another."""
+
+    low: int
+    high: int
+    indexes: Callable[[], list[int]]
+    read: Callable[[int, int], list[BrowsedRun]]
+
+
+def browse_by_place(
+    queue: Queue, states: Container[MessageState], start: Place
+) -> Iterator[list[BrowsedRun]]:
+    """Like `browse`. Only the place, the due time and the holder in a position mean something."""
+    first, runs_max = start[LOG_INDEX], WINDOW_RUNS_MIN
+    while first < _LAST_INDEX:
+        sources = yield from empty_steps(_sources_from(queue, states, first))
+        last = yield from empty_steps(_end_of_window(sources, first, runs_max))
+        window: list[tuple[tuple[int, ...], BrowsedRun]] = []
+        for source in sources:
+            if source.low > last:
+                break
+            window += [(each.position[3:], each) for each in source.read(first, last)]
+            yield []
+        window.sort(key=itemgetter(0))
+        at = bisect_left(window, start, key=itemgetter(0))
+        if at:
+            place, before = window[at - 1]
+            if place[:2] == start[:2] and start[2] - place[2] < before.messages:
+                yield [without_first(before, start[2] - place[2])]
+        for begin in range(at, len(window), RUNS_AT_ONCE):
+            yield [each for _, each in window[begin : begin + RUNS_AT_ONCE]]
+        first, runs_max = last + 1, min(runs_max * WINDOW_GROWTH, WINDOW_RUNS_MAX)
+
+
+def is_in_log_order(queue: Queue, states: Container[MessageState]) -> Steps[bool]:
+    """Whether it is known that `browse` finds the messages in these states by ascending places."""
+    if MessageState.HELD in states and queue.unacked_count:
+        return False
+    if MessageState.DELAYED in states and queue.delayed.count:
+        return False
+    return MessageState.READY not in states or (yield from ascends(_ready_chunks(queue)))
+
+
+def _ready_chunks(queue: Queue) -> list[Chunk]:
+    chunks: list[Chunk] = []
+    for lane in queue.in_order:
+        chunks += [*chunks_of(lane.returned.unpacked_runs()), *lane.returned.blocks()]
+        chunks += [segment.chunk for segment in sequence_of(queue, lane)]
+    return chunks
+
+
+def _sources_from(queue: Queue, states: Container[MessageState], first: int) -> Steps[list[_Source]]:
+    """All as of the first step, so that a message that changes its state is in exactly one. They ascend by `low`."""
+    makers: list[partial[_Source]] = []
+    if MessageState.HELD in states:
+        makers += [partial(_loose_source, read) for read in held_chunks(queue)]
+    if MessageState.READY in states:
+        makers += [partial(_ready_source, chunk) for chunk in _ready_chunks(queue)]
+    if MessageState.DELAYED in states:
+        makers += [partial(_delayed_source, each) for each in queue.delayed.remainders()]
+    sources = []
+    for made, make in enumerate(makers, 1):
+        if (source := make()).high >= first:
+            sources.append(source)
+        if make.func is _loose_source or not made % SKIPPED_AT_ONCE:
+            yield
+    return sorted(sources, key=attrgetter("low"))
+
+
+def _end_of_window(sources: list[_Source], first: int, runs_max: int) -> Steps[int]:
+    """The log index at which there are `runs_max` runs from `first` on."""
+    lowest: list[int] = []
+    last = _LAST_INDEX
+    for source in sources:
+        if source.low >= last:
+            break
+        lowest += [index for index in source.indexes() if first <= index < last]
+        if len(lowest) >= (2 * runs_max if last < _LAST_INDEX else runs_max):
+            lowest = sorted(lowest)[:runs_max]
+            last = lowest[-1]
+        yield
+    return min(last, sorted(lowest)[runs_max - 1]) if len(lowest) >= runs_max else last
+
+
+def _loose_source(list_runs: Callable[[], list[BrowsedRun]]) -> _Source:
+    indexes = [each.position[3] for each in list_runs()]
+
+    def read(first: int, last: int) -> list[BrowsedRun]:
+        return [each for each in list_runs() if first <= each.position[3] <= last]
+
+    return _Source(min(indexes, default=0), max(indexes, default=0), indexes.copy, read)
+
+
+def _ready_source(chunk: Chunk) -> _Source:
+    block = chunk if isinstance(chunk, bytes) else packed.pack(chunk)
+
+    def read(first: int, last: int) -> list[BrowsedRun]:
+        return list(map(_browsed_ready, packed.runs_of_entries(block, first, last).values()))
+
+    return _Source(*columns.bounds(block, LOG_INDEX), partial(columns.column, block, LOG_INDEX), read)
+
+
+def _browsed_ready(run: Run) -> BrowsedRun:
+    return browsed_run((0, 0, 0, *run[:3]), MessageState.READY, run)
+
+
+def _delayed_source(remainder: BlockRemainder) -> _Source:
+    def indexes() -> list[int]:
+        return columns.column(remainder.as_block(), LOG_INDEX)
+
+    def read(first: int, last: int) -> list[BrowsedRun]:
+        block = remainder.as_block()
+        dues = columns.column(block, DUE_COLUMN)
+        return [
+            browsed_run((dues[at], 0, 0, *run[:3]), MessageState.DELAYED, run)
+            for at, run in packed.runs_of_entries(block, first, last).items()
+        ]
+
+    return _Source(*columns.bounds(remainder.block, LOG_INDEX), indexes, read)
