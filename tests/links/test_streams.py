@@ -5,7 +5,7 @@ import pytest
 from node.broker.metadata.records import LinkAction
 from node.links import checkpointer
 from node.links.amqp.destination import AmqpDestination
-from node.links.amqp.source import IDLE_POLL_MS
+from node.links.amqp.source import IDLE_POLL_MS, AmqpSource
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from node.session.flow_control.memory_guard import Room
@@ -58,6 +58,21 @@ def test_each_message_arrives_once_and_in_order_through_faults(seed):
         got += site.here.bodies("out")
     assert got == bodies
     assert (site.row["forwarded"], site.row["doubtful"]) == (len(bodies), 0)
+
+
+def test_search_for_the_end_sends_no_nack(monkeypatch):
+    """For a nack, a stream of RabbitMQ before 3.13 closes the connection."""
+    site, sent, send = Site(), [], AmqpSource.send_method
+
+    def note(source, method, *channel):
+        sent.append(type(method))
+        send(source, method, *channel)
+
+    monkeypatch.setattr(AmqpSource, "send_method", note)
+    write(site, *numbered(3))
+    shovel(site, seconds=IDLE_POLL_MS / 1000 + 5)
+    assert (site.here.bodies("out"), site.row["last_error"]) == (numbered(3), "")
+    assert sent.count(methods.BasicCancel) > 1 and methods.BasicNack not in sent
 
 
 def test_link_that_has_caught_up_is_not_stalled():

@@ -144,6 +144,11 @@ class AmqpClient(LinkConnection):
     def _awaits_answer(self) -> bool:
         return bool(self._scripts) and not self.blocked_reason
 
+    def release_peeked(self) -> Script:
+        """Give back all deliveries on the channel `REQUEST_CHANNEL`, by opening it anew."""
+        yield methods.ChannelClose(REPLY_SUCCESS, "OK")
+        self.send_method(methods.ChannelOpen(), REQUEST_CHANNEL)
+
     def log_out(self) -> Script:
         """It ends in `on_failure`, when the broker has handled all that was sent."""
         self.send_method(methods.ChannelClose(REPLY_SUCCESS, "OK"))
@@ -252,7 +257,7 @@ class AmqpClient(LinkConnection):
             self.on_read()  # confirms that came before it count
             self.close_code = method.reply_code
             self.fail(method.reply_text)
-        elif isinstance(method, methods.ChannelCloseOk):
+        elif isinstance(method, methods.ChannelCloseOk) and channel == DATA_CHANNEL:
             self.close_code = REPLY_SUCCESS
             self.fail("logged out")
         elif isinstance(method, methods.BasicReturn | methods.BasicGetOk):

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.errors import AmqpError
-from node.links.amqp.client import PREFETCH_MAX, REQUEST_CHANNEL, AmqpClient, Script
+from node.links.amqp.client import PREFETCH_MAX, AmqpClient, Script
 from node.links.ends import Message
 from node.message.properties import decode_only_headers
 from node.protocols.amqp091.wire import methods
@@ -86,8 +86,9 @@ class TailSearch(Tail):
     def _finish(self) -> Script:
         yield methods.BasicCancel(_CONSUMER_TAG)
         if self.newest is not None:
-            # Not an ack: a queue may have taken the stream's name.
-            self._client.send_method(methods.BasicNack(self.newest.tag, multiple=True), REQUEST_CHANNEL)
+            # Not an ack: a queue may have taken the stream's name. Nor a nack: for that, a stream of RabbitMQ
+            # before 3.13 closes the connection.
+            yield from self._client.release_peeked()
             offset = offset_of(self.newest)
             self.end = None if offset is None else offset + 1
         self.is_done = True
