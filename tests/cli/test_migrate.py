@@ -15,6 +15,7 @@ from node.cli.migrate.decisions import (
     IDLE_SHOVELS_MAX,
     PARALLEL_BACKLOGS_MAX,
     Client,
+    Delayed,
     Queue,
     QueueName,
     QuietPeriod,
@@ -56,7 +57,7 @@ def decision(old: Queue, new: Queue | None, shovel: Shovel | None = None, **patt
 def listed(major: int | None, *policies: dict[str, Any], **row: Any) -> Queue:
     """Of RabbitMQ in this version, or of Warren."""
     return read_queue(
-        {"vhost": "/", "name": "orders", **row},
+        {"vhost": "/", "name": "orders", "messages": 0, **row},
         major,
         lambda: Policies(index_definitions({"policies": policies}), major and (major, 13)),
     )
@@ -342,7 +343,10 @@ def test_empty_queues_get_a_bounded_number_of_shovels() -> None:
         (Survey({Q: Queue(held=1)}, {}), False),
         (Survey({Q: Queue(is_down=True)}, {}), False),
         (Survey({}, {}, clients=[CLIENT]), False),
-        (Survey({}, {}, delayed=1), False),
+        (Survey({Q: Queue(held=None)}, {}), False),
+        (Survey({}, {}, delayed=[Delayed("a", 0), Delayed("b", 1)]), False),
+        (Survey({}, {}, delayed=[Delayed("a", 0), Delayed("b", None)]), False),
+        (Survey({}, {}, delayed=[Delayed("a", 0)]), True),
     ],
 )
 def test_end_waits_for_all_that_may_still_move(survey: Survey, expected: bool) -> None:

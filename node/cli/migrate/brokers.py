@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.cli.api_client import ApiClient
-from node.cli.http_client import NotFound, RequestError
+from node.cli.http_client import NotFound, RequestError, Unavailable
 from node.cli.migrate.decisions import Client, Queue, QueueName, why_unmovable
 from node.cli.migrate.definitions import EntitiesByKey, Entity, index_definitions
 from node.cli.migrate.policies import Policies
@@ -19,9 +19,12 @@ from node.links.rabbitmq.options import LOCK_PURPOSE
 from node.links.uri import Uri
 from node.management.definitions.files import ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.rabbitmq_policies import quorum_compat_arguments, release_of
+from node.protocols.amqp091.wire.methods import QueueDeclareOk
 
 SHOVEL_PREFIX: Final = "migrate:"
-_DOWN_STATES: Final = ("down", "crashed", "stopped", "minority")
+_DOWN_STATES: Final = ("down", "crashed", "stopped", "minority", "timeout")
+_COUNT_FIELDS: Final = ("messages", "messages_ready", "messages_unacknowledged")
+_HELD_FIELDS: Final = ("messages_unacknowledged", "messages_delayed", "messages_dlx")
 _CONNECTION_NAME_FIELD: Final = "client_properties.connection_name"
 _DECLARATION_FIELDS: Final = ("vhost", "name", "durable", "auto_delete", "arguments")
 _BINDING_FIELDS: Final = ("vhost", "source", "destination", "destination_type", "routing_key", "arguments")
@@ -116,14 +119,26 @@ class Broker:
         ]
         return {"policies": self.rows("policies"), "parameters": operators}
 
-    def queues(self) -> dict[QueueName, Queue]:
+    def queues(self, *, needs_totals: bool = False) -> dict[QueueName, Queue]:
+        """With `needs_totals`, RabbitMQ asks each queue for its counts, and does not go by its statistics."""
         policies = cache(lambda: Policies(index_definitions(self._policies()), self.release))
+        rows = self._queue_rows()
+        if not self.is_warren and (needs_totals or any("messages" not in row for row in rows)):
+            rows = self._with_totals(rows)
         return {
             QueueName(row["vhost"], row["name"]): read_queue(
                 row, self.major, policies, rules=self._quorum_rules
             )
-            for row in self._queue_rows()
+            for row in rows
         }
+
+    def _with_totals(self, rows: list[Item]) -> list[Item]:
+        """These counts need no statistics, and to ask for them is no use of a queue that has x-expires."""
+        totals = {
+            (row["vhost"], row["name"]): _pick_fields(row, *_COUNT_FIELDS)
+            for row in self.rows("queues", disable_stats="true", enable_queue_totals="true")
+        }
+        return [_with_counts(row, totals.get((row["vhost"], row["name"]), {})) for row in rows]
 
     def _queue_rows(self) -> list[Item]:
         if not self.is_warren:
@@ -153,13 +168,6 @@ class Broker:
             for each in clients
             if not each.name.startswith((CONNECTION_NAME_PREFIX, f"Shovel {SHOVEL_PREFIX}"))
         ]
-
-    def delayed(self) -> int:
-        """The messages inside RabbitMQ's delayed-message plugin."""
-        types = [each["name"] for each in self.overview.get("exchange_types", ())]
-        if self.is_warren or "x-delayed-message" not in types:
-            return 0
-        return sum(_number(row, "messages_delayed") for row in self.rows("exchanges"))
 
 
 class Probes:
@@ -195,22 +203,60 @@ class Probes:
         for vhost, asked in by_vhost.items():
             for queue, reply in zip(asked, self.of(vhost).count(asked), strict=True):
                 name = QueueName(vhost, queue)
-                listed = queues[name]
-                if reply is None:
-                    result[name] = replace(listed, is_down=True)
-                    continue
-                is_outdated = reply.message_count > listed.messages and not listed.is_stream
+                result[name] = _recounted(queues[name], reply)
+        return result
+
+    def confirm_empty(
+        self, queues: Mapping[QueueName, Queue], names: Iterable[QueueName]
+    ) -> dict[QueueName, Queue]:
+        """`queues`, in which a quorum queue of `names` is empty only if its leader says so.
+
+        All counts of a quorum queue are 0 for a while after its leader has changed.
+        """
+        result = dict(queues)
+        for name in names:
+            queue = queues[name]
+            # RabbitMQ refuses basic.get at a queue with a single active consumer.
+            if not queue.is_quorum or queue.messages != 0 or queue.settings.get("single-active-consumer"):
+                continue
+            try:
+                if self.of(name.vhost).has_message(name.queue):
+                    result[name] = replace(queue, ready=1, size_bytes=None)
+            except Unavailable as error:
                 result[name] = replace(
-                    listed,
-                    ready=reply.message_count,
-                    consumers=reply.consumer_count,
-                    size_bytes=None if is_outdated else listed.size_bytes,
+                    queue, held=None, doubt=f"it does not say whether it is empty ({error})"
                 )
+                break  # each further one could take as long
         return result
 
     def close(self) -> None:
         for probe in self._open.values():
             probe.close()
+
+
+def _recounted(listed: Queue, reply: QueueDeclareOk | None) -> Queue:
+    """A passive declaration counts only the messages that are ready."""
+    if reply is None:
+        return replace(listed, is_down=True)
+    # A quorum queue gives this answer also if it has no leader, or takes more than 250 ms.
+    may_be_silent = listed.is_quorum and not (reply.message_count or reply.consumer_count)
+    # Unacknowledged messages belong to a client or a shovel, and the end waits for those.
+    held = 0 if listed.held is None and not _may_hold_back(listed) else listed.held
+    is_outdated = reply.message_count > listed.messages_min and not listed.is_stream
+    return replace(
+        listed,
+        ready=listed.ready if may_be_silent else reply.message_count,
+        held=held,
+        consumers=reply.consumer_count,
+        size_bytes=None if is_outdated else listed.size_bytes,
+    )
+
+
+def _may_hold_back(queue: Queue) -> bool:
+    """Whether it can have messages that are neither ready nor with a consumer: dead letters, or delayed retries."""
+    keeps_dead_letters = queue.settings.get("dead-letter-strategy") == "at-least-once"
+    delays_retries = queue.settings.get("delayed-retry-type", "disabled") != "disabled"
+    return queue.is_quorum and (keeps_dead_letters or delays_retries)
 
 
 def read_queue(
@@ -239,11 +285,12 @@ def read_queue(
         settings,
         why_unmovable(row),
         ready=_number(row, "messages_ready"),
-        held=sum(_number(row, f"messages_{each}") for each in ("unacknowledged", "delayed", "dlx")),
+        held=_held_count(row),
         consumers=_number(row, "consumers"),
         size_bytes=size_bytes if isinstance(size_bytes, int) else None,
         is_down=row.get("state") in _DOWN_STATES,
         is_stream=kind == "stream",
+        is_quorum=kind == "quorum" and major is not None,
         settings_on_warren=None if major is None else plain,
         live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
         is_policy_unknown=definition is None,
@@ -251,6 +298,22 @@ def read_queue(
         uses_priorities=_number(row, "messages_ready_high") > 0
         or any(count for level, count in dict(row.get("messages_by_priority") or {}).items() if level != "4"),
     )
+
+
+def _held_count(row: Item) -> int | None:
+    """RabbitMQ does not name each kind of message that is not ready, but its total has them all."""
+    if not isinstance(row.get("messages"), int):
+        return None
+    named = sum(_number(row, field) for field in _HELD_FIELDS)
+    return max(named, _number(row, "messages") - _number(row, "messages_ready"))
+
+
+def _with_counts(row: Item, counts: Item) -> Item:
+    """A size of the statistics does not count for more messages than those had."""
+    if not isinstance(counts.get("messages"), int):
+        return row
+    is_outdated = counts["messages"] > _number(row, "messages")
+    return {**row, **counts, "message_bytes": None if is_outdated else row.get("message_bytes")}
 
 
 def _live_arguments(row: Item) -> Mapping[str, Any]:

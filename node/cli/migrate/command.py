@@ -41,12 +41,19 @@ def add_migrate(commands: Commands) -> None:
         help="its AMQP port, as amqp://host:port or amqps://host:port (default: its listener on the host of --from)",
     )
     add(
+        "--from-node",
+        action="append",
+        default=[],
+        metavar="URL",
+        help="the HTTP API of one of its nodes, to count delayed messages (default: the address that RabbitMQ names)",
+    )
+    add(
         "--vhost",
         metavar="NAME",
         help="only this virtual host and its users; on RabbitMQ, it needs no administrator (default: all)",
     )
     for option, effect in (
-        ("--skip", "leave the messages of matching queues where they are"),
+        ("--skip", "leave the messages of matching queues and delayed exchanges where they are"),
         (
             "--force",
             "move matching queues although their settings differ, or they delay, may expire or may overflow",
@@ -82,6 +89,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
     remote_api, given_uri = _remote_api(options.remote), _parse_amqp_uri(options.from_amqp)
+    remote_nodes = [_api_address(url, "--from-node") for url in options.from_node]
     fallbacks = [Target.parse(url, "--fallback-url") for url in options.fallback_url]
     if api.has_context_login and not all(each.user for each in fallbacks):
         raise ConfigError("--fallback-url: give it a login, since that of a context goes to no other URL")
@@ -107,7 +115,8 @@ def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
     uri = given_uri or _amqp_listener_uri(remote)
     if uri.password is None:
         uri = replace(uri, user=uri.user or remote_api.target.user, password=remote_api.target.password)
-    settings = Options(SkipForcePatterns(options.skip, options.force), options.back, options.settle, nodes)
+    choices = SkipForcePatterns(options.skip, options.force)
+    settings = Options(choices, options.back, options.settle, nodes, remote_nodes)
     with closing(Probes(uri)) as probes:
         migration = Migration(settings, probes, warren=warren, remote=remote)
         if options.stop:
@@ -133,10 +142,14 @@ def _remote_api(url: str) -> ApiClient:
             f"--from: give the password of {target.user!r} in {PASSWORD_VARIABLE}, or in the URL"
         )
     api = ApiClient(url, login_options=f"--from or {PASSWORD_VARIABLE}")
-    # RabbitMQ's API may be below a path prefix. The address of its page has a fragment.
-    prefix = urlsplit(url if "://" in url else f"//{url}").path.rstrip("/").removesuffix("/api")
-    api.target = Target(target.where + prefix, target.user or "guest", password)
+    api.target = Target(_api_address(url, "--from"), target.user or "guest", password)
     return api
+
+
+def _api_address(url: str, option: str) -> str:
+    """RabbitMQ's API may be below a path prefix. The address of its page has a fragment."""
+    where = Target.parse(url, option).where
+    return where + urlsplit(url if "://" in url else f"//{url}").path.rstrip("/").removesuffix("/api")
 
 
 def _parse_amqp_uri(text: str | None) -> Uri | None:

@@ -47,24 +47,27 @@ class Queue:
         settings_on_warren: the settings that the same arguments and policies give on Warren. None: it is on Warren.
         live: the keys that were changed while it ran.
         is_policy_unknown: it is not known which policy it follows.
+        is_quorum: it is a quorum queue of RabbitMQ.
         has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
         uses_priorities: such a queue has messages with a priority that counts.
         obstacle: see `why_unmovable`.
-        held: messages that are unacknowledged, delayed, or on their way as dead letters.
+        held: messages that are unacknowledged, delayed, or on their way as dead letters. None: its broker has not
+            said how many, so it may have any number of messages beside those that are `ready`.
         consumers: including the migration's shovel.
         size_bytes: None: its broker has not counted them.
         length: of a stream, as its broker counts it. Its `ready` messages are those that are still to be copied.
-        doubt: why it is not known whether a stream's copy is complete.
+        doubt: why it is not known whether it is empty, or whether a stream's copy is complete.
     """
 
     settings: Settings = field(default_factory=dict)
     obstacle: str = ""
     ready: int = 0
-    held: int = 0
+    held: int | None = 0
     consumers: int = 0
     size_bytes: int | None = 0
     is_down: bool = False
     is_stream: bool = False
+    is_quorum: bool = False
     length: int = 0
     doubt: str = ""
     settings_on_warren: Settings | None = None
@@ -74,8 +77,13 @@ class Queue:
     uses_priorities: bool = False
 
     @property
-    def messages(self) -> int:
-        return self.ready + self.held
+    def messages(self) -> int | None:
+        """None: it is not known."""
+        return None if self.held is None else self.messages_min
+
+    @property
+    def messages_min(self) -> int:
+        return self.ready + (self.held or 0)
 
     @property
     def size_bytes_max(self) -> float:
@@ -118,15 +126,23 @@ class Client(NamedTuple):
     name: str
 
 
+class Delayed(NamedTuple):
+    """What RabbitMQ's delayed-message plugin holds on one node. `messages` is None if that is not known."""
+
+    node: str
+    messages: int | None
+    doubt: str = ""
+
+
 @dataclass(slots=True, frozen=True)
 class Survey:
-    """`clients` are those of the old broker. `delayed`: the messages inside its delayed-message plugin."""
+    """`clients` and `delayed` are those of the old broker."""
 
     old: Mapping[QueueName, Queue]
     new: Mapping[QueueName, Queue]
     shovels: Mapping[QueueName, Shovel] = field(default_factory=dict)
     clients: Sequence[Client] = ()
-    delayed: int = 0
+    delayed: Sequence[Delayed] = ()
 
     @property
     def forwarded(self) -> int:
@@ -299,12 +315,14 @@ def without_own_connections(
 
 
 def is_drained(survey: Survey, decisions: Mapping[QueueName, Decision]) -> bool:
-    """Whether the old broker has no client, and nothing that is still to move."""
-    if survey.clients or survey.delayed or any(each.pending for each in survey.shovels.values()):
+    """Whether the old broker has no client, and nothing that is still to move. A count that is unknown is not 0."""
+    if survey.clients or any(each.pending for each in survey.shovels.values()):
+        return False
+    if any(each.messages != 0 for each in survey.delayed):
         return False
     for name, old in survey.old.items():
         has_shovel = name in survey.shovels and not survey.shovels[name].is_paused
-        is_busy = old.messages or old.is_down or old.doubt or old.consumers > has_shovel
+        is_busy = old.messages != 0 or old.is_down or old.doubt or old.consumers > has_shovel
         if is_busy and decisions[name].verdict in (Verdict.MOVES, Verdict.WAITS):
             return False
     return True

@@ -69,7 +69,7 @@ def inspect_brokers(
     movable = [queue for queue in survey.old.values() if not queue.obstacle]
     if any(queue.is_stream for queue in movable):
         yield from STREAM_COPY_CAVEATS
-    if any(queue.messages and not queue.is_stream for queue in movable):
+    if any(queue.messages_min and not queue.is_stream for queue in movable):
         yield "the TTL of a message starts again when it moves"
     if count := sum(queue.has_own_priorities and PRIORITIES_KEY not in queue.settings for queue in movable):
         yield (
@@ -81,7 +81,7 @@ def inspect_brokers(
         for queue in survey.old.values()
     ):
         yield NACK_LIMIT_WARNING
-    if count := sum(queue.size_bytes is None and queue.messages > 0 for queue in movable):
+    if count := sum(queue.size_bytes is None and queue.messages_min > 0 for queue in movable):
         yield f"the size of some queues ({count:,}) is not known: check that the new broker's disks have room"
     size_bytes = sum(queue.size_bytes or 0 for queue in movable)
     for node in new_nodes:

@@ -28,6 +28,7 @@ from node.cli.migrate.decisions import (
     without_own_connections,
 )
 from node.cli.migrate.definitions import EntitiesByKey
+from node.cli.migrate.delays import DelayCounter
 from node.cli.migrate.importer import Importer
 from node.cli.migrate.inspection import inspect_brokers, missing_tag_notes
 from node.cli.migrate.ledger import Ledger
@@ -61,12 +62,13 @@ _DIRECTIONS: Final = ("forward", "back")
 
 @dataclass(slots=True, frozen=True)
 class Options:
-    """`nodes`: Warren's HTTP APIs, which are tried in turn."""
+    """`nodes`: Warren's HTTP APIs, which are tried in turn. `remote_nodes`: those of RabbitMQ's other nodes."""
 
     choices: SkipForcePatterns
     is_back: bool
     settle_s: int
     nodes: Sequence[Target]
+    remote_nodes: Sequence[str]
 
 
 class Migration:
@@ -77,6 +79,7 @@ class Migration:
         self._remote_id = remote.read_cluster_id()
         self._ledger = Ledger(warren.api, self._remote_id)
         self._shovels = Shovels(warren, self._ledger)
+        self._delays = DelayCounter(self._old_broker, options.remote_nodes, options.choices)
         self._report = Report()
         self._importer = Importer(
             self._ledger, self._report, old=self._old_broker, new=self._new_broker, is_back=options.is_back
@@ -206,12 +209,14 @@ class Migration:
         return 1 + (has_port or options.get(KEEP_AMQP10_OPTION) == "true")
 
     def _try_finish(self) -> bool:
-        """Without clients and shovels no message is unacknowledged, so the queues' own counts are complete."""
+        """Without clients and shovels no message is unacknowledged or on its way, so the counts stand still."""
         self._pause_all_shovels()
         self._import()
         survey = self._survey(is_final=True)
         decisions = decide(survey, self._options.choices)
         if self._adjust_queue_arguments(survey) or not is_drained(survey, decisions):
+            self._report.progress(survey, decisions)
+            self._quiet_period.reset()  # the shovels run again
             return False
         self._mismatch_count = sum(each.verdict is Verdict.DIFFERS for each in decisions.values())
         self._report.notes(
@@ -292,13 +297,9 @@ class Migration:
 
     def _survey(self, *, is_final: bool = False) -> Survey:
         """Read against the flow from new to old, so that no message counts twice against a limit."""
-        clients, delayed, shovels = (
-            self._old_broker.clients(),
-            self._old_broker.delayed(),
-            self._shovels.read(),
-        )
+        clients, delayed, shovels = self._old_broker.clients(), self._delays.count(), self._shovels.read()
         choices, new = self._options.choices, self._new_broker.queues()
-        old = self._old_broker.queues()
+        old = self._old_broker.queues(needs_totals=not clients)
         if self._old_broker.overview.get("disable_stats"):
             own = [
                 *self._probes.vhosts,
@@ -319,29 +320,42 @@ class Migration:
         names = [name for name, queue in old.items() if not (queue.obstacle or choices.skips(name))]
         if self._options.is_back:
             new = self._probes.recount(new, [name for name in names if name in new and old[name].ready])
-        else:
-            # The question would keep an abandoned queue from expiring.
-            asked = [
-                name
-                for name in names
-                if "expires" not in old[name].settings
-                or is_final
-                or old[name].is_stream
-                or choices.forces(name)
-                or new.get(name, Queue()).consumers
-            ]
-            old = self._probes.recount(old, asked)
-            old |= {
-                name: self._stream_progress(name, old[name], shovels.get(name), is_final=is_final)
-                for name in asked
-                if old[name].is_stream and not old[name].is_down
-            }
-            if is_final:  # for the count of what is left; the user may lack the permission to ask
-                with suppress(Unavailable):
-                    old = self._probes.recount(old, old.keys() - asked)
         survey = Survey(old, new, shovels, clients, delayed)
+        if not self._options.is_back:
+            survey = replace(survey, old=self._recount_old(survey, names, is_final=is_final))
         self._report.notes(field_loss_notes(survey, self._old_broker.major))
         return survey
+
+    def _recount_old(
+        self, survey: Survey, names: list[QueueName], *, is_final: bool
+    ) -> dict[QueueName, Queue]:
+        """The old queues, with the counts that AMQP gives for those of `names`."""
+        old = dict(survey.old)
+        # The question would keep an abandoned queue from expiring.
+        asked = [
+            name
+            for name in names
+            if "expires" not in old[name].settings
+            or is_final
+            or old[name].is_stream
+            or (old[name].held is None and not survey.clients)
+            or self._options.choices.forces(name)
+            or survey.new.get(name, Queue()).consumers
+        ]
+        old = self._probes.recount(old, asked)
+        answering = [name for name in asked if not old[name].is_down]
+        old |= {
+            name: self._stream_progress(name, old[name], survey.shovels.get(name), is_final=is_final)
+            for name in answering
+            if old[name].is_stream
+        }
+        if is_final:
+            old = self._probes.confirm_empty(old, answering)
+            with suppress(
+                Unavailable
+            ):  # for the count of what is left; the user may lack the permission to ask
+                old = self._probes.recount(old, old.keys() - asked)
+        return old
 
     def _stream_progress(
         self, name: QueueName, stream: Queue, shovel: Shovel | None, *, is_final: bool

@@ -19,6 +19,7 @@ from node.links.uri import Uri
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.tls_options import client_tls
 from node.protocols.amqp091.wire.methods import (
+    BasicGet,
     ChannelClose,
     Method,
     QueueDeclare,
@@ -44,6 +45,7 @@ class Probe(AmqpClient):
         self._tail_search: TailSearch | None = None
         self._counts: list[QueueDeclareOk | None] = []
         self._awaited = 0
+        self._awaits_get = self._has_peeked = False
         self._stream_connection: tuple[StreamPortClient, _BlockingSocket] | None = None
         self._stream_retry_due_s = 0.0
         context = LinkContext(
@@ -92,6 +94,19 @@ class Probe(AmqpClient):
         self._awaited = 0
         return True
 
+    def has_message(self, queue: str) -> bool:
+        """By basic.get, which a quorum queue answers only with a majority. The queue gets the message back."""
+
+        def ask() -> Script:
+            self._awaits_get, self._has_peeked = True, False
+            yield BasicGet(queue=queue)
+            self._awaits_get = False
+            if self._has_peeked:
+                yield from self.release_peeked()
+
+        self._run_script_to_end(ask())
+        return self._has_peeked
+
     def end_of(self, stream: str, count: int) -> int | None:
         """See `TailSearch`."""
         search = self._tail_search = TailSearch(self, stream, count)
@@ -134,7 +149,10 @@ class Probe(AmqpClient):
             self._stream_connection[0].close()
 
     def on_peeked(self, message: Message) -> None:
-        if self._tail_search is not None:
+        if self._awaits_get:
+            self._has_peeked = True
+            self._resume(None)
+        elif self._tail_search is not None:
             self._tail_search.peeked(message)
 
     def on_failure(self, reason: str) -> None:

@@ -32,7 +32,7 @@ class Report:
         if self._last_progress_text:
             rows_max = ROWS_MAX
             names = [name for name in names if _blocks_completion(survey, name, decisions[name])]
-            names.sort(key=lambda name: (not _shovel_problem(survey, name), -survey.old[name].messages))
+            names.sort(key=lambda name: (not _shovel_problem(survey, name), -survey.old[name].messages_min))
         queues = [
             [*name, *_count_cells(survey, name)[:2], _state(survey, name, decisions[name])] for name in names
         ]
@@ -40,14 +40,24 @@ class Report:
             [*[each or "-" for each in client], str(count)]
             for client, count in sorted(Counter(survey.clients).items())
         ]
-        left = sum(
-            survey.old[name].messages for name in names if decisions[name].verdict is not Verdict.STAYS
+        left = _describe_left(
+            *[survey.old[name] for name in names if decisions[name].verdict is not Verdict.STAYS]
         )
-        delayed = f", in delayed exchanges {survey.delayed:,}" if survey.delayed else ""
+        delays = [
+            f"waits for the delayed messages of the node {each.node}: {each.doubt or format(each.messages, ',')}\n"
+            for each in survey.delayed
+            if each.messages != 0
+        ]
+        delayed = ""
+        if delays:
+            counts = [each.messages for each in survey.delayed]
+            known = sum(filter(None, counts))
+            delayed = f", in delayed exchanges {_describe_count(known, is_complete=None not in counts)}"
         text = (
             _table(("VHOST", "QUEUE", "LEFT", "MOVED", "STATE"), queues, rows_max)
             + _table(("VHOST", "USER", "HOST", "PROTOCOL", "CLIENT", "CONNECTIONS"), clients, rows_max)
-            + f"moved {survey.forwarded:,}, to move {left:,}{delayed}, old clients {len(survey.clients):,}"
+            + "".join(delays)
+            + f"moved {survey.forwarded:,}, to move {left}{delayed}, old clients {len(survey.clients):,}"
         )
         if text != self._last_progress_text:
             self._last_progress_text = text
@@ -60,7 +70,7 @@ class Report:
             for name in sorted({*survey.old, *survey.shovels})
             if set(numbers := _count_cells(survey, name)) != {"0"} or name in differing
         ]
-        left = sum(queue.messages for queue in survey.old.values()) + survey.delayed
+        left = _describe_left(*survey.old.values())
         if any(each.possible_duplicates for each in survey.shovels.values()):
             print_note(
                 "a doubtful message may have arrived twice; if a node has died, more have moved than are counted"
@@ -68,7 +78,7 @@ class Report:
         header = ("VHOST", "QUEUE", "LEFT", "MOVED", "DOUBTFUL", "WHY LEFT")
         end = "stopped" if differing else "done"
         print(
-            f"\n{_table(header, rows, None)}{end}: {describe_totals(survey.shovels)}, left {left:,}",
+            f"\n{_table(header, rows, None)}{end}: {describe_totals(survey.shovels)}, left {left}",
             flush=True,
         )
 
@@ -81,9 +91,9 @@ def describe_totals(shovels: Mapping[QueueName, Shovel]) -> str:
 def _blocks_completion(survey: Survey, name: QueueName, decision: Decision) -> bool:
     old = survey.old[name]
     if decision.verdict is Verdict.MOVES:
-        return bool(old.messages or old.doubt or _shovel_problem(survey, name))
+        return bool(old.messages != 0 or old.doubt or _shovel_problem(survey, name))
     if decision.verdict is Verdict.WAITS:
-        return bool(old.messages or old.consumers or old.is_down)
+        return bool(old.messages != 0 or old.consumers or old.is_down)
     return decision.verdict is Verdict.DIFFERS
 
 
@@ -93,15 +103,33 @@ def _shovel_problem(survey: Survey, name: QueueName) -> str:
 
 
 def _state(survey: Survey, name: QueueName, decision: Decision) -> str:
-    return ": ".join(decision) if decision.reason else _shovel_problem(survey, name) or decision.verdict
+    if decision.reason:
+        return ": ".join(decision)
+    if problem := _shovel_problem(survey, name):
+        return problem
+    old = survey.old[name]
+    if old.held is None:
+        return f"{decision.verdict}: the old broker does not say how many messages it has"
+    if old.held and not (old.ready or old.consumers > 1 or survey.shovels.get(name, Shovel()).pending):
+        return f"{decision.verdict}: its messages are unacknowledged, delayed, or waiting dead letters"
+    return decision.verdict
+
+
+def _describe_left(*queues: Queue) -> str:
+    known = sum(each.messages_min for each in queues)
+    return _describe_count(known, is_complete=all(each.messages is not None for each in queues))
+
+
+def _describe_count(known: int, *, is_complete: bool) -> str:
+    if is_complete:
+        return f"{known:,}"
+    return f"at least {known:,}" if known else "unknown"
 
 
 def _count_cells(survey: Survey, name: QueueName) -> list[str]:
     shovel = survey.shovels.get(name, Shovel())
-    return [
-        f"{each:,}"
-        for each in (survey.old.get(name, Queue()).messages, shovel.forwarded, shovel.possible_duplicates)
-    ]
+    left = _describe_left(survey.old.get(name, Queue()))
+    return [left, f"{shovel.forwarded:,}", f"{shovel.possible_duplicates:,}"]
 
 
 def _table(header: Sequence[str], rows: Sequence[Sequence[str]], rows_max: int | None) -> str:
