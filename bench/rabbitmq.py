@@ -16,7 +16,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -64,6 +64,7 @@ class RabbitMq:
         *,
         plugins: Sequence[str] = (),
         settings: Sequence[str] = (),
+        settings_of: Callable[[int], Sequence[str]] = lambda _: (),
         flags: str = "",
         has_mqtt: bool = False,
         has_stomp: bool = False,
@@ -77,6 +78,7 @@ class RabbitMq:
             ports_from: first of the AMQP ports; those between nodes lie 10 above, that of epmd 20 above.
             plugins: their names.
             settings: more lines of each node's rabbitmq.conf.
+            settings_of: those for one node only, by its AMQP port.
             flags: of the Erlang machine, for what that file cannot set.
             has_mqtt: whether the nodes serve MQTT too, on the ports from 30 above.
             has_stomp: the same for STOMP, from 40 above.
@@ -94,6 +96,7 @@ class RabbitMq:
         self._plugins = [*plugins, *["rabbitmq_mqtt"] * has_mqtt, *["rabbitmq_stomp"] * has_stomp]
         self._plugins += ["rabbitmq_stream"] * has_stream
         self._settings = settings
+        self._settings_of = settings_of
         self._flags = flags
         self._started: list[subprocess.Popen[bytes]] = []
 
@@ -175,6 +178,7 @@ class RabbitMq:
             "loopback_users = none",
             "log.console = false",
             *self._settings,
+            *self._settings_of(self._ports_from + node - 1),
         ]
         if self._nodes > 1:
             lines.append("cluster_formation.peer_discovery_backend = classic_config")

@@ -31,7 +31,7 @@ def rabbitmq(plugins: Sequence[str] = (), settings: Sequence[str] = ()) -> Itera
         plugins: their names.
         settings: lines of its rabbitmq.conf.
     """
-    with _ports() as port:
+    with port_block() as port:
         folder = Path(tempfile.mkdtemp(prefix="warren-differential-", dir=SCRATCH))
         if "rabbitmq_management" in plugins:
             settings = (
@@ -68,7 +68,7 @@ def discard_like_rabbitmq(cluster: Cluster) -> None:
 
 
 @contextlib.contextmanager
-def _ports() -> Iterator[int]:
+def port_block() -> Iterator[int]:
     """The first of a block of ports that is ours until the end: two runs at once must not meet."""
     for base in range(FIRST_PORT, LAST_PORT, BLOCK):
         with open(Path(tempfile.gettempdir()) / f"warren-ports-{base}.lock", "wb") as lock:

@@ -13,8 +13,9 @@ from typing import Any
 import amqp
 import pytest
 
-from bench.rabbitmq import Missing, installed_version
-from integration.differential.brokers import MANAGEMENT_OFFSET, rabbitmq
+from bench.clusters import SCRATCH
+from bench.rabbitmq import Missing, RabbitMq, installed_version
+from integration.differential.brokers import MANAGEMENT_OFFSET, port_block, rabbitmq
 from integration.harness import HOST, PROGRAM, Node, wait_for
 from tests.docs.manual import find_block
 
@@ -25,17 +26,48 @@ VARIABLE = EXPORT.split()[1].partition("=")[0]
 PASSWORD = "hunter2/@#ü"
 EVERYTHING = dict.fromkeys(("configure", "write", "read"), ".*")
 WAIT_S_MAX = 90
+MQTT_OFFSET = 8
+"""From the AMQP port of a node of `rabbitmq_pair` to its port for MQTT."""
 
 
 @contextmanager
 def real_rabbitmq(plugins: Sequence[str] = (), settings: Sequence[str] = ()) -> Iterator[Node]:
     """As a node without a process, for its addresses and its API."""
+    _require_rabbitmq()
+    with rabbitmq(["rabbitmq_management", *plugins], settings) as (_, port):
+        yield Node("rabbit", port, port + MANAGEMENT_OFFSET, 0, Path())
+
+
+@contextmanager
+def rabbitmq_pair(
+    plugins: Sequence[str] = (), settings: Sequence[str] = ()
+) -> Iterator[tuple[RabbitMq, list[Node]]]:
+    """A cluster of two nodes, each with its HTTP API and MQTT."""
+    _require_rabbitmq()
+
+    def listeners(amqp_port: int) -> list[str]:
+        return [
+            f"distribution.listener.interface = {HOST}",
+            f"management.tcp.ip = {HOST}",
+            f"management.tcp.port = {amqp_port + MANAGEMENT_OFFSET}",
+            f"mqtt.listeners.tcp.1 = {HOST}:{amqp_port + MQTT_OFFSET}",
+        ]
+
+    with port_block() as first:
+        folder = Path(tempfile.mkdtemp(prefix="warren-migration-", dir=SCRATCH))
+        plugins = ["rabbitmq_management", "rabbitmq_mqtt", *plugins]
+        with RabbitMq(folder, 2, first, plugins=plugins, settings=settings, settings_of=listeners) as cluster:
+            yield (
+                cluster,
+                [Node("rabbit", port, port + MANAGEMENT_OFFSET, 0, Path()) for port in (first, first + 1)],
+            )
+
+
+def _require_rabbitmq() -> None:
     try:
         installed_version()
     except Missing as error:
         pytest.skip(str(error))
-    with rabbitmq(["rabbitmq_management", *plugins], settings) as (_, port):
-        yield Node("rabbit", port, port + MANAGEMENT_OFFSET, 0, Path())
 
 
 def add_vhost(old: Node, vhost: str) -> None:

@@ -1,12 +1,15 @@
 """The decisions of `warren migrate`, its ledger and its options. integration/migration/ runs the command."""
 
 import re
+from itertools import cycle
 from types import SimpleNamespace
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 
 from node.broker.metadata.policies.parameter import encode_json_value
+from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, Unavailable
 from node.cli.main import main
 from node.cli.migrate.brokers import Broker, Probes, read_queue
@@ -28,10 +31,12 @@ from node.cli.migrate.decisions import (
     without_own_connections,
 )
 from node.cli.migrate.definitions import differences, entities_to_import, index_definitions, portable_entities
+from node.cli.migrate.delays import DelayCounter
 from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import PAGE_FACTS_MAX, Ledger
 from node.cli.migrate.policies import Policies, narrow_apply_to
 from node.cli.migrate.reading import field_loss_notes, source_uri
+from node.cli.migrate.report import Report
 from node.cli.migrate.shovels import shovel_definition, shovel_name
 from node.cli.migrate.streams import missing_message_notes, with_progress
 from node.links.uri import Uri, parse_uri
@@ -318,6 +323,86 @@ def test_size_without_present_statistics_is_not_zero(monkeypatch: pytest.MonkeyP
     old = Probes(Uri("amqp", "", 0)).recount({Q: old}, [Q])[Q]
     assert decision(old, Queue(BYTES, ready=6, size_bytes=6)).startswith("waits: its size is not known")
     assert decision(old, Queue(BYTES)) == "moves: "  # its own limit bounds it
+
+
+KEEPING = QUORUM | {"x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once"}
+
+
+@pytest.mark.parametrize(
+    ("row", "answer", "expected"),
+    [
+        pytest.param({"arguments": QUORUM, "messages": 9, "messages_ready": 9}, (0, 0), 9, id="silent"),
+        pytest.param({"arguments": QUORUM, "messages": 9, "messages_ready": 9}, (0, 1), 0, id="answering"),
+        pytest.param({"messages": 9, "messages_ready": 9}, (0, 0), 0, id="classic, with old statistics"),
+        pytest.param({"arguments": KEEPING, "messages": 7}, (0, 1), 7, id="waiting dead letters"),
+        pytest.param({"arguments": KEEPING, "messages": None}, (0, 1), None, id="those without totals"),
+        pytest.param({"messages": None}, (2, 0), 2, id="classic, without totals"),
+    ],
+)
+def test_passive_declaration_counts_only_for_what_it_knows(
+    monkeypatch: pytest.MonkeyPatch, row: Any, answer: tuple[int, int], expected: int | None
+) -> None:
+    monkeypatch.setattr(
+        Probes, "of", lambda *_: SimpleNamespace(count=lambda _: [QueueDeclareOk("", *answer)])
+    )
+    assert Probes(Uri("amqp", "", 0)).recount({Q: listed(4, **row)}, [Q])[Q].messages == expected
+
+
+def test_quorum_queue_is_empty_only_if_its_leader_says_so(monkeypatch: pytest.MonkeyPatch) -> None:
+    def has_message(name: str) -> bool:
+        if name == "silent":
+            raise Unavailable("timed out")
+        return name == "full"
+
+    monkeypatch.setattr(Probes, "of", lambda *_: SimpleNamespace(has_message=has_message))
+    queues = {QueueName("/", name): listed(4, arguments=QUORUM) for name in ("empty", "full", "silent")}
+    confirmed = Probes(Uri("amqp", "", 0)).confirm_empty(queues, queues)
+    assert [each.messages for each in confirmed.values()] == [0, 1, None]
+
+
+def test_report_names_what_is_not_known(capsys: pytest.CaptureFixture[str]) -> None:
+    delayed = [Delayed("a", 5), Delayed("b", None, "unknown, since it is down")]
+    survey = Survey({Q: Queue(held=None)}, {Q: Queue()}, delayed=delayed)
+    Report().progress(survey, decide(survey, SkipForcePatterns()))
+    output = capsys.readouterr().out
+    assert re.search("orders +unknown .* does not say how many", output)
+    assert "node b: unknown, since it is down" in output
+    assert "to move unknown, in delayed exchanges at least 5" in output
+
+
+@pytest.mark.parametrize(
+    ("routes", "given", "expected"),
+    [
+        pytest.param({"lb": "a", "b": "b"}, [], [0, 50], id="by the host in its name"),
+        pytest.param({"lb": "a", "mapped": "b"}, ["http://mapped:1"], [0, 50], id="by --from-node"),
+        pytest.param({"lb": "a"}, [], [0, None], id="out of reach"),
+        pytest.param({"lb": "a", "b": "a"}, [], [0, None], id="another node answers"),
+        pytest.param({"lb": "ab"}, [], [None, None], id="behind a load balancer"),
+    ],
+)
+def test_each_node_is_asked_for_its_delayed_messages(
+    monkeypatch: pytest.MonkeyPatch, routes: dict[str, str], given: list[str], expected: list[int | None]
+) -> None:
+    """`routes`: the nodes that answer at a host, in turn."""
+    turns = {host: cycle(nodes) for host, nodes in routes.items()}
+    exchange = {"vhost": "/", "name": "later", "type": "x-delayed-message"}
+
+    def get(api: ApiClient, path: str, **_: str) -> Any:
+        if (host := urlsplit(api.target.where).hostname) not in turns:
+            raise Unavailable
+        node = next(turns[host])
+        types = [{"name": exchange["type"]}]
+        return {
+            "overview": {"rabbitmq_version": "4.2.5", "node": f"rabbit@{node}", "exchange_types": types},
+            "whoami": {"name": "admin", "tags": ["administrator"]},
+            "nodes": [{"name": "rabbit@a"}, {"name": "rabbit@b"}],
+            "exchanges": [exchange | {"messages_delayed": 50 if node == "b" else 0}],
+        }[path]
+
+    monkeypatch.setattr(ApiClient, "get", get)
+    broker = Broker(ApiClient("http://admin:secret@lb:1"), None)
+    assert [each.messages for each in DelayCounter(broker, given, SkipForcePatterns()).count()] == expected
+    assert DelayCounter(broker, given, SkipForcePatterns([re.compile("later")])).count() == []
 
 
 def test_empty_queues_get_a_bounded_number_of_shovels() -> None:

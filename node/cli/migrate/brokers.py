@@ -9,7 +9,7 @@ from typing import Any, Final
 from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, RequestError, Unavailable
-from node.cli.migrate.decisions import Client, Queue, QueueName, why_unmovable
+from node.cli.migrate.decisions import Client, Queue, QueueName, is_subscriber, why_unmovable
 from node.cli.migrate.definitions import EntitiesByKey, Entity, index_definitions
 from node.cli.migrate.policies import Policies
 from node.cli.migrate.probe import CONNECTION_NAME_PREFIX, Probe
@@ -291,6 +291,7 @@ def read_queue(
         is_down=row.get("state") in _DOWN_STATES,
         is_stream=kind == "stream",
         is_quorum=kind == "quorum" and major is not None,
+        is_subscriber=is_subscriber(row),
         settings_on_warren=None if major is None else plain,
         live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
         is_policy_unknown=definition is None,

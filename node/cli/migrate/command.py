@@ -77,7 +77,9 @@ def add_migrate(commands: Commands) -> None:
     add("--back", action="store_true", help="move the other way, from here to RabbitMQ")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--dry-run", action="store_true", help="show what would move, and change nothing")
-    mode.add_argument("--stop", action="store_true", help="end the migration now, and delete its shovels")
+    mode.add_argument(
+        "--stop", action="store_true", help="end the migration now, and delete its shovels and relay queues"
+    )
 
 
 def _pattern(text: str) -> re.Pattern[str]:

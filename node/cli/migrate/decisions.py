@@ -24,6 +24,8 @@ PARALLEL_BACKLOGS_MAX: Final = 8
 BACKLOG_MESSAGES_MIN: Final = 1_000
 """So many queues of at least so many messages move at once: hundreds would starve the clients of both brokers.
 A queue for which a consumer waits on the new broker starts all the same."""
+RELAY_PURPOSE: Final = "migration"
+"""The x-internal-purpose of a relay queue (relay.py)."""
 
 _CHANGEABLE_ARGUMENTS: Final = ("max-length", "max-length-bytes", "delivery-limit")
 """These may differ if the operator has changed them on the running queue: the move itself loses nothing by them."""
@@ -48,6 +50,8 @@ class Queue:
         live: the keys that were changed while it ran.
         is_policy_unknown: it is not known which policy it follows.
         is_quorum: it is a quorum queue of RabbitMQ.
+        is_subscriber: see `is_subscriber`.
+        is_relay: it is this migration's relay queue, which has no twin on the new broker.
         has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
         uses_priorities: such a queue has messages with a priority that counts.
         obstacle: see `why_unmovable`.
@@ -68,6 +72,8 @@ class Queue:
     is_down: bool = False
     is_stream: bool = False
     is_quorum: bool = False
+    is_subscriber: bool = False
+    is_relay: bool = False
     length: int = 0
     doubt: str = ""
     settings_on_warren: Settings | None = None
@@ -180,13 +186,24 @@ def why_unmovable(row: Mapping[str, Any]) -> str:
     arguments = row.get("arguments") or {}
     if row.get("exclusive"):
         return "exclusive: its client declares it again"
-    if _MQTT_QUEUE_PATTERN.fullmatch(row["name"]) or "mqtt" in row.get("features", ()):
+    if _is_of_mqtt(row):
         return "of an MQTT session: its client subscribes again"
     if arguments.get("x-internal-purpose") == "federation":
         return "of a federation link: let its downstream empty it"
+    if arguments.get("x-internal-purpose") == RELAY_PURPOSE:
+        return "the relay of a migration: that deletes it"
     if row.get("auto_delete"):  # it would go, with all its messages, when a shovel loses its connection
         return "auto-delete: let its consumers empty it, and declare it again"
     return ""
+
+
+def is_subscriber(row: Mapping[str, Any]) -> bool:
+    """Whether a queue is declared again by its client, and so needs the relay for its new messages."""
+    return bool(row.get("exclusive") or row.get("auto_delete") or _is_of_mqtt(row))
+
+
+def _is_of_mqtt(row: Mapping[str, Any]) -> bool:
+    return bool(_MQTT_QUEUE_PATTERN.fullmatch(row["name"])) or "mqtt" in row.get("features", ())
 
 
 def decide(survey: Survey, choices: SkipForcePatterns) -> dict[QueueName, Decision]:
@@ -197,6 +214,10 @@ def decide(survey: Survey, choices: SkipForcePatterns) -> dict[QueueName, Decisi
         for name, each in survey.shovels.items()
     )
     for name, old in survey.old.items():
+        if old.is_relay:
+            reason = _reason_to_wait(old, Queue(), survey.shovels.get(name), is_forced=True)
+            decisions[name] = Decision(Verdict.WAITS if reason else Verdict.MOVES, reason or old.doubt)
+            continue
         if old.obstacle or choices.skips(name):
             decisions[name] = Decision(Verdict.STAYS, old.obstacle or "skipped")
             continue

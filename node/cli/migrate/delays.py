@@ -4,8 +4,6 @@ The plugin keeps a message on the node that took it, and a node's API counts onl
 """
 
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -16,7 +14,7 @@ from node.cli.migrate.decisions import Delayed, QueueName, SkipForcePatterns
 from node.cli.output import Item
 
 DELAYED_TYPE: Final = "x-delayed-message"
-NODE_TIMEOUT_S: Final = 10
+NODE_TIMEOUT_S: Final = 5
 _SKIP_ADVICE: Final = "or --skip the delayed exchanges"
 
 
@@ -39,8 +37,7 @@ class DelayCounter:
                 f"unknown, since only a user with the tag monitoring sees the nodes: add it, {_SKIP_ADVICE}"
             )
             return [Delayed("that took them", None, doubt)]
-        with ThreadPoolExecutor(len(nodes)) as pool:
-            return list(pool.map(partial(self._count_on, is_alone=len(nodes) == 1), nodes))
+        return [self._count_on(node, is_alone=len(nodes) == 1) for node in nodes]
 
     def _count_on(self, node: Item, *, is_alone: bool) -> Delayed:
         name = node["name"]

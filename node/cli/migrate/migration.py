@@ -34,6 +34,7 @@ from node.cli.migrate.inspection import inspect_brokers, missing_tag_notes
 from node.cli.migrate.ledger import Ledger
 from node.cli.migrate.policies import Policies
 from node.cli.migrate.reading import field_loss_notes, source_uri
+from node.cli.migrate.relay import SUBSCRIBERS_BACK_NOTE, SUBSCRIBERS_NOTE, Relays
 from node.cli.migrate.report import Report, describe_totals
 from node.cli.migrate.settings import show_value
 from node.cli.migrate.shovels import Shovels, shovel_definition
@@ -81,6 +82,7 @@ class Migration:
         self._shovels = Shovels(warren, self._ledger)
         self._delays = DelayCounter(self._old_broker, options.remote_nodes, options.choices)
         self._report = Report()
+        self._relays = Relays(self._report, self._remote_id, old=remote, new=warren)
         self._importer = Importer(
             self._ledger, self._report, old=self._old_broker, new=self._new_broker, is_back=options.is_back
         )
@@ -114,6 +116,8 @@ class Migration:
         return foreseen
 
     def run(self) -> None:
+        if not self._options.is_back:
+            self._repeat_until_done(self._begin_relays)
         self._repeat_until_done(self._run_round)
         self._repeat_until_done(self._clean_up)
         if self._mismatch_count:
@@ -147,6 +151,12 @@ class Migration:
                 self._warren.api.target = next(nodes)
             # A slow broker is asked less often.
             time.sleep(min(ROUND_SLEEP_S_MIN + time.monotonic() - begun_s, ROUND_SLEEP_S_MAX))
+
+    def _begin_relays(self) -> bool:
+        """Before the first import, because a subscriber may move as soon as the new broker has its exchange."""
+        self._claim()
+        self._relays.update(Survey(self._old_broker.queues(), self._new_broker.queues()))
+        return True
 
     def _run_round(self) -> bool:
         """Returns whether the migration is done."""
@@ -186,6 +196,7 @@ class Migration:
                 self._source_uri(name, survey.old[name]),
                 is_back=self._options.is_back,
                 offset=self._ledger.offset(name) if survey.old[name].is_stream else None,
+                is_relay=survey.old[name].is_relay,
             )
             for name, decision in decisions.items()
             if decision.verdict is Verdict.MOVES
@@ -194,6 +205,8 @@ class Migration:
             [name for name, each in survey.shovels.items() if each.is_active and name not in moving]
         )
         self._shovels.run(moving)
+        if not self._options.is_back:
+            self._relays.update(survey)
         return False
 
     def _source_uri(self, name: QueueName, queue: Queue) -> Uri:
@@ -231,6 +244,7 @@ class Migration:
         self._ledger.load()
         self._release_vhosts()
         self._shovels.delete(self._shovels.read())
+        self._relays.delete()
         return True
 
     def _claim(self) -> None:
@@ -294,6 +308,8 @@ class Migration:
         self._report.notes(inspect_brokers(survey, self._importer.source, old_nodes=old, new_nodes=new))
         if not self._new_broker.is_warren:
             self._report.notes(["on RabbitMQ, a moved message has the name of its queue as its routing key"])
+        if any(each.is_subscriber for each in survey.old.values()):
+            self._report.notes([SUBSCRIBERS_BACK_NOTE if self._options.is_back else SUBSCRIBERS_NOTE])
 
     def _survey(self, *, is_final: bool = False) -> Survey:
         """Read against the flow from new to old, so that no message counts twice against a limit."""
@@ -317,7 +333,11 @@ class Migration:
                 for name, each in old.items()
                 if each.is_stream
             }
-        names = [name for name, queue in old.items() if not (queue.obstacle or choices.skips(name))]
+        else:
+            old |= self._relays.marked(old)
+        names = [
+            name for name, each in old.items() if each.is_relay or not (each.obstacle or choices.skips(name))
+        ]
         if self._options.is_back:
             new = self._probes.recount(new, [name for name in names if name in new and old[name].ready])
         survey = Survey(old, new, shovels, clients, delayed)
@@ -338,6 +358,7 @@ class Migration:
             if "expires" not in old[name].settings
             or is_final
             or old[name].is_stream
+            or old[name].is_relay
             or (old[name].held is None and not survey.clients)
             or self._options.choices.forces(name)
             or survey.new.get(name, Queue()).consumers

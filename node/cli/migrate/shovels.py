@@ -13,6 +13,7 @@ from node.cli.migrate.decisions import QueueName, Shovel
 from node.cli.migrate.ledger import Ledger, digest
 from node.links.amqp.stream_tail import OFFSET_KEY
 from node.links.uri import Uri
+from node.protocols.amqp091.wire.link_methods import SUBSCRIBERS_QUEUE
 
 PREFETCH: Final = 250
 """So many messages of a queue may arrive twice after a failure."""
@@ -28,7 +29,7 @@ def shovel_name(queue: str) -> str:
 
 
 def shovel_definition(
-    name: QueueName, remote: Uri, *, is_back: bool, offset: int | None = None
+    name: QueueName, remote: Uri, *, is_back: bool, offset: int | None = None, is_relay: bool = False
 ) -> dict[str, Any]:
     """`offset`: where it begins in a stream. None: the queue is no stream."""
     login = ":".join(quote(each or "", safe="") for each in (remote.user, remote.password))
@@ -43,7 +44,7 @@ def shovel_definition(
         # In a queue, a consumer that comes back goes first.
         "src-consumer-args": {"x-priority": -1} if offset is None else {OFFSET_KEY: offset},
         "dest-uri": there if is_back else here,
-        "dest-queue": name.queue,
+        "dest-queue": SUBSCRIBERS_QUEUE if is_relay else name.queue,
         "dest-predeclared": True,
         "dest-verbatim": True,
     }

@@ -28,6 +28,7 @@ class Numbering:
     Attributes:
         queue: takes them as they are, whatever their address and directives. "": they are routed.
         on_unroutable: gets the confirm number of a mandatory message without a route, before its nack.
+        is_for_subscribers: `queue` stands for the subscribers of each message; see `route_to_subscribers`.
         unroutable: the number of such a message that has yet to come again.
     """
 
@@ -36,6 +37,7 @@ class Numbering:
     low: int
     queue: str
     on_unroutable: Callable[[int], None]
+    is_for_subscribers: bool = False
     unroutable: int | None = None
 
     def follow(self, earlier: "Numbering") -> None:
@@ -49,7 +51,7 @@ class Numbering:
 
     def addressed(self, runs: list[PublishedRun]) -> list[PublishedRun]:
         """Runs are routed by their arguments alone, so their records keep exchange and routing key."""
-        if not self.queue:
+        if not self.queue or self.is_for_subscribers:
             return runs
         args = encode_shortstr("") + encode_shortstr(self.queue) + bytes((MANDATORY_FLAG,))
         return [(args, count, packed) for _, count, packed in runs]
@@ -63,6 +65,10 @@ class NumberedBundler(Bundler):
     def __init__(self, publisher: Publisher, first_seq: int, numbering: Numbering) -> None:
         super().__init__(publisher, first_seq)
         self._numbering = numbering
+
+    @property
+    def is_for_subscribers(self) -> bool:
+        return self._numbering.is_for_subscribers
 
     @property
     def next_identity(self) -> tuple[int, int]:

@@ -20,7 +20,7 @@ from node.session.publishing.outcomes import Outcomes, ReportingBundler
 from node.session.publishing.publisher import Publisher, fanout_window_of
 from node.session.publishing.route_cache import CacheEntry, RoutePlan
 from node.session.publishing.sorter import key_class, sort_runs
-from node.session.publishing.uncached import RoutedPart, route
+from node.session.publishing.uncached import RoutedPart, route, route_to_subscribers
 
 UnroutablePlans = dict[tuple[Hashable, int], RoutePlan]
 """The plans of a burst that lead nowhere, by key class and flags. No cache has them: each burst needs its barrier."""
@@ -83,6 +83,8 @@ def publish(  # noqa: C901 - the hot path
         bundler = Bundler(publisher, first_seq)
     else:
         bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
+        if numbering.is_for_subscribers:
+            known = cached = {}  # their plans lead to all queues
     sizes = context.counters.sizes
     unroutable: UnroutablePlans = {}
     done = published = 0
@@ -191,8 +193,11 @@ def _route_and_add(
             _copy_to_firehose(publisher, args, plan, packed)
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
-    identity = bundler.next_identity if type(bundler) is NumberedBundler else None
-    parts, error = route(publisher, run, is_current=is_current, identity=identity)
+    if type(bundler) is NumberedBundler:
+        route_run = route_to_subscribers if bundler.is_for_subscribers else route
+        parts, error = route_run(publisher, run, is_current=is_current, identity=bundler.next_identity)
+    else:
+        parts, error = route(publisher, run, is_current=is_current)
     if error is not None and isinstance(bundler, ReportingBundler):
         raise error  # before any part: `_refuse` takes the run apart
     for part in parts:

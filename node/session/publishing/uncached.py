@@ -12,10 +12,13 @@ from typing import Any, NamedTuple
 
 from node.broker.exchanges.routable import random_integer, repeatable_integer
 from node.broker.metadata.accounts.permissions import resource_name
+from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands import MessageOptions
+from node.broker.queues.death_headers import routing_keys_in
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
 from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
+from node.limits import COPY_KEYS_MAX
 from node.message import codec
 from node.message.field_types import shown_text
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
@@ -184,6 +187,56 @@ def route(
     return parts, error
 
 
+def route_to_subscribers(
+    publisher: Publisher, run: PublishedRun, *, is_current: bool, identity: tuple[int, int] | None = None
+) -> tuple[list[RoutedPart], AmqpError | None]:
+    """As `route`, for messages that another broker has accepted, and has given to its lasting queues.
+
+    They reach only subscribers, and are stored as they are. One without a subscriber is dropped, also if its exchange
+    is missing: it must not hold up those behind it.
+    """
+    session = publisher.session
+    if session.grant is not None and not is_decided(session, partial(prefetch_permissions, session, [run])):
+        return [], None
+    messages = MessageCursor(run, session.node.random_bytes, is_current=is_current)
+    messages.identity = identity
+    exchange, routing_key, _ = messages.destination
+    _check_write_access(session, exchange, routing_key)
+    check_topic(session, "write", exchange, routing_key)
+    _check_named_topics(session, run, messages)
+    parts: list[RoutedPart] = []
+    while messages.left:
+        try:
+            plan = _plan_for_subscribers(session, messages)
+        except NoPlanYet:
+            return [], None
+        if not (is_current or plan.groups):
+            return [], None
+        count = 1 if messages.was_inspected else messages.left
+        for _ in range(count):
+            messages.skip()
+        packed = messages.take()
+        parts.append(RoutedPart(plan, count, packed, len(packed) + (0 if parts else RUN_BYTES)))
+    return parts, None
+
+
+def _plan_for_subscribers(session: ClientSession, messages: MessageCursor) -> RoutePlan:
+    exchange, routing_key, _ = messages.destination
+    copied = messages.headers().get("CC") if messages.is_special else None
+    more_keys = tuple(routing_keys_in(copied[:COPY_KEYS_MAX])) if isinstance(copied, list) else ()
+    if error := topic_error(session, "write", exchange, more_keys):
+        raise error
+    mqtt = session.node.metadata.subscribers
+
+    def is_subscriber(queue: QueueRecord) -> bool:
+        return queue.owner is not None or queue.auto_delete or mqtt.queue(queue.uid) is not None
+
+    return session.context.router.plan(
+        session.plans, exchange, (routing_key, *more_keys), messages,
+        is_current=messages.is_current, accepts=is_subscriber,
+    )  # fmt: skip
+
+
 def prefetch_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
     """Make each check that `route` will make for these runs, so that a server is asked for all of them at once."""
     for run in runs:
@@ -191,10 +244,7 @@ def prefetch_permissions(session: ClientSession, runs: list[PublishedRun]) -> No
         exchange, routing_key, _ = messages.destination
         with suppress(AmqpError):
             _check_exchange(session, exchange, routing_key)
-            if (
-                permissions := _topic_write_permissions(session, messages)
-            ) is not None and TOPIC_HEADER.encode() in run[2]:
-                _check_topic_headers(permissions, MessageCursor(run, session.node.random_bytes))
+            _check_named_topics(session, run, messages)
             while messages.is_special and messages.left:
                 topic_error(session, "write", exchange, directives_of(session, messages.header()).keys)
                 messages.skip()
@@ -217,11 +267,14 @@ def _check_destination(session: ClientSession, run: PublishedRun, messages: Mess
         if messages.is_current:
             raise
         return False
-    if (
-        permissions := _topic_write_permissions(session, messages)
-    ) is not None and TOPIC_HEADER.encode() in run[2]:
-        _check_topic_headers(permissions, MessageCursor(run, session.node.random_bytes))
+    _check_named_topics(session, run, messages)
     return True
+
+
+def _check_named_topics(session: ClientSession, run: PublishedRun, messages: MessageCursor) -> None:
+    permissions = _topic_write_permissions(session, messages)
+    if permissions is not None and TOPIC_HEADER.encode() in run[2]:
+        _check_topic_headers(permissions, MessageCursor(run, session.node.random_bytes))
 
 
 def _parts(
@@ -353,6 +406,12 @@ def _are_keys_cacheable(keys: tuple[str, ...]) -> bool:
 
 
 def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None:
+    _check_write_access(session, name, routing_key)
+    check_publishable(session, name)
+    check_topic(session, "write", name, routing_key)
+
+
+def _check_write_access(session: ClientSession, name: str, routing_key: str) -> None:
     check_access(
         session, "write", *(("queue", routing_key) if session.writes_to_queues else ("exchange", name))
     )
@@ -360,8 +419,6 @@ def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None
     # Older releases fail when they show or move such a message.
     if metadata.version < Capability.BINARY_KEYS and shown_text(routing_key) != routing_key:
         raise PreconditionFailed("a routing key must be UTF-8 until all nodes run the newest release")
-    check_publishable(session, name)
-    check_topic(session, "write", name, routing_key)
 
 
 def check_publishable(session: ClientSession, name: str) -> None:

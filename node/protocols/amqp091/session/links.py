@@ -7,6 +7,7 @@ from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire.link_methods import (
     INCARNATIONS_ARGUMENT,
     LINK_ARGUMENT,
+    SUBSCRIBERS_QUEUE,
     LinkIncarnations,
     LinkPublishes,
     LinkRelease,
@@ -55,6 +56,7 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
         method.low,
         method.queue,
         lambda tag: channel.send(LinkUnroutable(tag)),
+        is_for_subscribers=method.queue == SUBSCRIBERS_QUEUE,
     )
     if isinstance(channel.numbering, Numbering):
         numbering.follow(channel.numbering)

@@ -16,6 +16,9 @@ LINK_ARGUMENT: Final = "x-warren-link"
 """Of basic.consume: the key of the link. Its deliveries are numbered, and stay reserved for it when it fails."""
 INCARNATIONS_ARGUMENT: Final = "x-warren-incarnations"
 """Of basic.consume from a stream: send `LinkIncarnations`, and cancel the consumer before another one begins."""
+SUBSCRIBERS_QUEUE: Final = "amq.warren.subscribers"
+"""Of `LinkPublishes`, and no queue: each message is routed by its own address, but reaches only subscribers. Those are
+exclusive and auto-delete queues, and MQTT's clients. Before release 1.3, it is a queue that is missing."""
 _CLASS: Final = 22_354
 
 
