@@ -86,6 +86,12 @@ def generate() -> tuple[str, str]:
     return f"# created: {created}\n# public key: {key.to_public()}\n{key}\n", str(key.to_public())
 
 
+def throwaway_identity() -> Identity:
+    """A new key, for data that nobody shall read once this process has ended."""
+    key = pyrage.x25519.Identity.generate()
+    return Identity(str(key.to_public()), key)
+
+
 def has_private_key(text: str) -> bool:
     return _AGE_PRIVATE_PREFIX in text.upper() or _SSH_PRIVATE_MARKER in text or _PUTTY_PRIVATE in text
 

@@ -3,11 +3,11 @@
 from collections.abc import Set
 from typing import NamedTuple
 
-from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
-from node.backup.errors import ArchivedFile, BackupError, DamagedBackup
-from node.backup.keys import Identities, name_of
-from node.backup.manifest import Group, Manifest
+from node.backup.errors import ArchivedFile, DamagedBackup
+from node.backup.keys import Identities
+from node.backup.machines import load_group, require_loadable
+from node.backup.manifest import Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.progress import ProgressReporter
 from node.backup.targets.target import Target
@@ -30,43 +30,19 @@ def verify(
     target: Target, manifest: Manifest, progress: ProgressReporter, identities: Identities
 ) -> BackupCounts:
     """Read every file of a backup. One group's state is in memory at a time. Raises DamagedBackup or BackupError."""
-    version = max(group.version for group in manifest.groups)
-    if version > QueueMachine.version:
-        raise BackupError(
-            f"backup {manifest.id} is of a newer Warren (behaviour version {version}, and this program knows "
-            f"{QueueMachine.version}): use {manifest.written_by} or newer"
-        )
-    _require_key(manifest, identities)
+    require_loadable(manifest, identities)
     progress.begin("verifying", manifest.size_bytes)
     reader = PartReader(target, progress.advance, identities)
     queues: dict[int, int] = {}  # by uid, because two shards have a queue during its cutover
-    ended = sum(
-        [_verify_group(reader, number, group, queues) for number, group in enumerate(manifest.groups)]
-    )
+    ended = sum([_verify_group(reader, manifest, number, queues) for number in range(len(manifest.groups))])
     return BackupCounts(len(queues), sum(queues.values()) + ended)
 
 
-def _require_key(manifest: Manifest, identities: Identities) -> None:
-    if not manifest.recipients or identities.matching(manifest.recipients):
-        return
-    names = " or ".join(map(name_of, manifest.recipients))
-    needed = f"backup {manifest.id} is encrypted, and needs the private key of {names}"
-    if identities.recipients:
-        raise BackupError(
-            f"{needed}, but was given that of {' and '.join(map(name_of, identities.recipients))}"
-        )
-    raise BackupError(f"{needed}: give its file with --identity (in the chart: restore.identitySecret)")
-
-
-def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[int, int]) -> int:
+def _verify_group(reader: PartReader, manifest: Manifest, number: int, queues: dict[int, int]) -> int:
     """Enters the messages of its queues into `queues`. Returns those of the queues that have ended."""
     machine = MetadataMachine(0) if number == METADATA_GROUP else QueueMachine(0)
-    machine.version = group.version
-    rows = list(reader.rows(group.rows))
-    try:
-        restore(rows, group.index, GroupState(machine))
-    except Exception as error:  # malformed rows may raise anything
-        raise DamagedBackup(f"the state of group {number} does not load ({error!r})") from error
+    load_group(machine, reader, manifest, number)
+    group = manifest.groups[number]
     while machine.is_counting:
         machine.count_more()
     live = machine.live()

@@ -57,8 +57,8 @@ def _create(options: argparse.Namespace) -> None:
     encryption = f"; encrypted to {', '.join(map(name_of, recipients))}" if recipients else ""
     print_line(
         f"backup {manifest.id}: {_kind(manifest)}, {format_count(manifest.messages, 'message')}; "
-        f"wrote {_format_size(manifest.added_bytes)} of "
-        f"{_format_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
+        f"wrote {format_size(manifest.added_bytes)} of "
+        f"{format_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
         f"publishers waited {manifest.pause_ms} ms{encryption}"
     )
 
@@ -83,7 +83,7 @@ def _list(options: argparse.Namespace) -> None:
     for item in items:
         item["keys"] = ",".join(name_of(key)[:SHOWN_KEY_CHARACTERS] for key in item.get("recipients", ()))
         if item["error"] is None:
-            item |= {"size": _format_size(item["size_bytes"]), "added": _format_size(item["added_bytes"])}
+            item |= {"size": format_size(item["size_bytes"]), "added": format_size(item["added_bytes"])}
     show_list(items, COLUMNS, of=f"backups in {catalog.target}")
 
 
@@ -188,6 +188,29 @@ def open_target_with_notes(address: str) -> Target:
     return open_target(address, ProgressLine().note)
 
 
+def choose_manifest(catalog: Catalog, wanted: str | None) -> Manifest:
+    """That of the backup which `--backup` names, or of the newest unless that is in doubt. Raises BackupError."""
+    backup_id = catalog.choose(wanted or LATEST)
+    warn_of_unfinished(catalog)
+    with explain_unreadable(catalog, backup_id):
+        manifest = catalog.manifest(backup_id)
+    if backup_id != wanted and (doubt := describe_ambiguous_latest(catalog)):
+        raise BackupError(doubt)
+    return manifest
+
+
+@contextlib.contextmanager
+def explain_unreadable(catalog: Catalog, backup_id: str) -> Iterator[None]:
+    """Turns an error about one file into a line about the backup, which says what to do."""
+    try:
+        yield
+    except DamagedBackup as error:
+        advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
+        raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
+    except ArchivedFile as error:
+        raise BackupError(describe_archived(catalog, backup_id, error)) from error
+
+
 def describe_ambiguous_latest(catalog: Catalog) -> str:
     """Empty if the newest backup is the one to restore."""
     choices = [
@@ -238,7 +261,7 @@ def _kind(manifest: Manifest) -> str:
     return "incremental" if manifest.is_incremental else "full"
 
 
-def _format_size(size_bytes: int) -> str:
+def format_size(size_bytes: int) -> str:
     power = min(3, max(1, (size_bytes.bit_length() - 1) // 10))
     return f"{size_bytes / 1024**power:.1f} {' KMG'[power]}iB"
 

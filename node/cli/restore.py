@@ -5,21 +5,19 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cluster.backup.stream import Position
-from node.backup.catalog import LATEST, Catalog
-from node.backup.errors import ArchivedFile, BackupError, DamagedBackup
+from node.backup.catalog import Catalog
+from node.backup.errors import BackupError
 from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.verify import BackupCounts, verify
 from node.cli.backup_keys import read_identities
 from node.cli.backups import (
-    describe_ambiguous_latest,
-    describe_archived,
-    describe_damage,
+    choose_manifest,
     describe_decryption,
+    explain_unreadable,
     open_target_with_notes,
     warn_of_lost_entries,
-    warn_of_unfinished,
 )
 from node.cli.output import print_line
 from node.cli.progress_line import ProgressLine
@@ -70,26 +68,16 @@ def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> 
     """Writes nothing. Raises BackupError or ConfigError."""
     identities = read_identities(identity_files)
     catalog = Catalog(open_target_with_notes(address))
-    backup_id = catalog.choose(wanted or LATEST)
-    warn_of_unfinished(catalog)
-    try:
-        with ProgressLine() as progress:
-            manifest = catalog.manifest(backup_id)
-            if backup_id != wanted and (doubt := describe_ambiguous_latest(catalog)):
-                raise BackupError(doubt)
-            contents = verify(catalog.target, manifest, progress, identities)
-            return VerifiedBackup(catalog, manifest, contents, identities)
-    except DamagedBackup as error:
-        advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
-        raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
-    except ArchivedFile as error:
-        raise BackupError(describe_archived(catalog, backup_id, error)) from error
+    manifest = choose_manifest(catalog, wanted)
+    with explain_unreadable(catalog, manifest.id), ProgressLine() as progress:
+        contents = verify(catalog.target, manifest, progress, identities)
+    return VerifiedBackup(catalog, manifest, contents, identities)
 
 
 def _restore_verified(config: Config, backup: VerifiedBackup) -> None:
     """The checksums are compared again, so a file that has changed meanwhile leaves the directory without data."""
     catalog, manifest, contents, identities = backup
-    with ProgressLine() as progress:
+    with explain_unreadable(catalog, manifest.id), ProgressLine() as progress:
         progress.begin("restoring", manifest.size_bytes)
         reader = PartReader(catalog.target, progress.advance, identities)
         try:
@@ -98,10 +86,6 @@ def _restore_verified(config: Config, backup: VerifiedBackup) -> None:
             restore(config, groups, (*manifest.ancestors, manifest.cut), source)
         except RestoreRefused as error:
             raise BackupError(str(error)) from error
-        except DamagedBackup as error:
-            raise BackupError(describe_damage(catalog, manifest.id, error)) from error
-        except ArchivedFile as error:
-            raise BackupError(describe_archived(catalog, manifest.id, error)) from error
     warn_of_lost_entries(manifest)
     decryption = describe_decryption(manifest, identities)
     print_line(f"restored backup {manifest.id} into {config.data}: {contents}{decryption}")

@@ -11,14 +11,14 @@ from node.management.api.resources.messages.search import (
     Cursor,
     Filters,
     FoundMessage,
+    ReplicaView,
     Search,
     read_run_messages,
 )
-from node.management.view.node import NodeView
 from node.system.cooperative import yield_if_due
 
 
-def local_search(view: NodeView, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> Search:
+def local_search(view: ReplicaView, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> Search:
     kind = HistorySearch if MessageState.RETAINED in filters.states else Search
     return kind(view, group, uid, filters, cursor)
 

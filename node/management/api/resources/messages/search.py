@@ -15,7 +15,7 @@ from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequenc
 from dataclasses import dataclass
 from decimal import Decimal as DecimalNumber
 from itertools import chain
-from typing import Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple, Protocol
 
 from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
@@ -364,6 +364,19 @@ class FoundMessage(NamedTuple):
         return message_id_of(view, self.provenance, self.ts)
 
 
+class ReplicaView(Protocol):
+    """What a search needs of `NodeView`. A backup can stand in for it."""
+
+    @property
+    def queues(self) -> Mapping[int, QueueMachine]: ...
+
+    def entry(self, group: int, index: int, /) -> Entry: ...
+
+    def log_time(self, group: int, /) -> int: ...
+
+    async def await_disk_read(self) -> None: ...
+
+
 class Search:
     """One search of this node's replica of a queue, from `cursor` or else from the first message.
 
@@ -375,7 +388,9 @@ class Search:
         generation: of the queue.
     """
 
-    def __init__(self, view: NodeView, group: int, uid: int, filters: Filters, cursor: Cursor | None) -> None:
+    def __init__(
+        self, view: ReplicaView, group: int, uid: int, filters: Filters, cursor: Cursor | None
+    ) -> None:
         self.cursor: Cursor | None = cursor or Cursor(filters.states[0])
         self.unreadable = 0
         self._view = view
