@@ -19,6 +19,7 @@ from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_c
 from node.broker.queues.state.delayed import DueRun
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
+from node.broker.queues.state.returned import Place
 from node.broker.queues.state.runs import (
     COUNT,
     FIRST,
@@ -91,13 +92,18 @@ def without_first(browsed: BrowsedRun, skipped: int) -> BrowsedRun:
     return browsed._replace(position=cursor_after(browsed, skipped), messages=browsed.messages - skipped)
 
 
-def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-    """Yield messages from a position on, in steps. A step may be empty. HELD includes read-ahead."""
+def browse(
+    queue: Queue, state: MessageState, start: Position, behind: Place | None = None
+) -> Iterator[list[BrowsedRun]]:
+    """Yield messages from a position on, in steps. A step may be empty. HELD includes read-ahead.
+
+    `behind` is where the run before a ready message has ended, in case that this message has left the queue.
+    """
     if state == MessageState.DELAYED:
         yield from _browse_delayed(queue, start)
         return
     if state == MessageState.READY:
-        yield from _browse_ready(queue, start)
+        yield from _browse_ready(queue, start, behind)
         return
     find = _browse_outbox if state == MessageState.OUTBOX else _browse_held
     while batch := find(queue, start):
@@ -136,14 +142,16 @@ def browsed_run(position: Position, state: MessageState, run: Run, since_ms: int
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _browse_ready(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
+def _browse_ready(queue: Queue, start: Position, behind: Place | None) -> Iterator[list[BrowsedRun]]:
     for lane in list(queue.in_order):
         rank = 255 - queue.lane_rank(lane.priority)
         if rank >= start[0]:
-            yield from _browse_lane(queue, lane, rank, start if rank == start[0] else START_POSITION)
+            yield from _browse_lane(queue, lane, rank, start if rank == start[0] else START_POSITION, behind)
 
 
-def _browse_lane(queue: Queue, lane: Lane, rank: int, start: Position) -> Iterator[list[BrowsedRun]]:
+def _browse_lane(
+    queue: Queue, lane: Lane, rank: int, start: Position, behind: Place | None
+) -> Iterator[list[BrowsedRun]]:
     if start[1:3] == START_POSITION[1:3]:
         place = start[3:]
         while runs := list(islice(lane.returned.runs_from(place), RUNS_AT_ONCE)):
@@ -151,7 +159,7 @@ def _browse_lane(queue: Queue, lane: Lane, rank: int, start: Position) -> Iterat
             place = _run_end(runs[-1])
         start = START_POSITION
     segments, place = sequence_of(queue, lane), start[3:]
-    spot = yield from empty_steps(resume(segments, start[1:3], place))
+    spot = yield from empty_steps(resume(segments, start[1:3], place, behind))
     for at in range(spot.segment, len(segments)):
         batch = _browsed_segment(segments[at], rank)
         if at == spot.segment and (batch := batch[spot.run :]):

@@ -69,8 +69,11 @@ def browse_by_place(
 
 
 def is_in_log_order(queue: Queue, states: Container[MessageState]) -> Steps[bool]:
-    """Whether it is known that `browse` finds the messages in these states by ascending places."""
-    if MessageState.HELD in states and queue.unacked_count:
+    """Whether it is known that `browse` finds the messages in these states by ascending places.
+
+    Not while consumers hold some: those may be settled or come back, so it is better to look at them last.
+    """
+    if queue.unacked_count:
         return False
     if MessageState.DELAYED in states and queue.delayed.count:
         return False

@@ -74,25 +74,17 @@ def runs_of(chunk: Chunk) -> Sequence[Run]:
     return packed.unpack(chunk) if isinstance(chunk, bytes) else chunk
 
 
-def resume(segments: list[Segment], hint: tuple[int, int], place: Place) -> Steps[Spot]:
-    """Where to go on with the message at a place, or behind the run that ends there.
+def resume(segments: list[Segment], hint: tuple[int, int], place: Place, behind: Place | None) -> Steps[Spot]:
+    """Where to go on: with the message at a place, else with what follows the run that ends there or at `behind`.
 
-    If it is gone, and the order of the log does not tell what came after it, that is the head: no message is skipped.
+    If these are gone, and the order of the log does not tell what came next, that is the head: no message is skipped.
     """
     if not segments or not place[LOG_INDEX]:
         return FIRST_SPOT
-    behind = None
-    for passed, at in enumerate(_nearest_first(segments, hint), 1):
-        runs = _runs_of_entry(segments[at].chunk, place[LOG_INDEX])
-        for index, run in runs.items():
-            if run[:FIRST] == place[:FIRST] and run[FIRST] <= place[FIRST] <= run[FIRST] + run[COUNT]:
-                if place[FIRST] < run[FIRST] + run[COUNT]:
-                    return Spot(at, index)
-                behind = Spot(at, index + 1)
-        if runs or not passed % SKIPPED_AT_ONCE:
-            yield
-    if behind is not None:
-        return behind
+    if (spot := (yield from _find(segments, hint, place))) is not None:
+        return spot
+    if behind is not None and (spot := (yield from _find(segments, hint, behind, is_end=True))) is not None:
+        return spot
     if _places_of(segments[0].chunk)[0] > place or not (
         yield from ascends([each.chunk for each in segments])
     ):
@@ -110,6 +102,25 @@ def ascends(chunks: Iterable[Chunk]) -> Steps[bool]:
             return False
         yield
     return True
+
+
+def _find(
+    segments: list[Segment], hint: tuple[int, int], place: Place, *, is_end: bool = False
+) -> Steps[Spot | None]:
+    """The run with the message at a place, else the spot behind a run that ends there. `is_end`: only that."""
+    following = None
+    for passed, at in enumerate(_nearest_first(segments, hint), 1):
+        runs = _runs_of_entry(segments[at].chunk, place[LOG_INDEX])
+        for index, run in runs.items():
+            if run[:FIRST] != place[:FIRST]:
+                continue
+            if not is_end and run[FIRST] <= place[FIRST] < run[FIRST] + run[COUNT]:
+                return Spot(at, index)
+            if run[FIRST] + run[COUNT] == place[FIRST]:
+                following = Spot(at, index + 1)
+        if runs or not passed % SKIPPED_AT_ONCE:
+            yield
+    return following
 
 
 def _nearest_first(segments: list[Segment], hint: tuple[int, int]) -> Iterator[int]:

@@ -7,13 +7,13 @@ from cluster.interfaces import ReadPending
 from cluster.types import Entry
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
+from node.management.api.resources.messages.run_reader import read_run_messages
 from node.management.api.resources.messages.search import (
     Cursor,
     Filters,
     FoundMessage,
     ReplicaView,
     Search,
-    read_run_messages,
 )
 from node.system.cooperative import yield_if_due
 

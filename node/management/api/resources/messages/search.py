@@ -14,24 +14,24 @@ from bisect import bisect_left, bisect_right
 from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal as DecimalNumber
+from functools import partial
 from itertools import chain
 from typing import Annotated, Any, Literal, NamedTuple, Protocol
 
 from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
-from cluster.types import Entry, EntryKind
-from node.broker.queues import commands
+from cluster.types import Entry
 from node.broker.queues.browse import (
     START_POSITION,
     BrowsedRun,
     MessageState,
     Position,
+    browse,
     cursor_after,
     empty_steps,
 )
-from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
-from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
+from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.log_order import browse_by_place, is_in_log_order
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
@@ -46,11 +46,12 @@ from node.management.api.parsing.models import (
     check_unicode,
     is_number,
 )
+from node.management.api.resources.messages.run_reader import Batches, RunContent, content_of, is_lost
 from node.management.view.node import NodeView
 from node.message.field_types import Decimal, shown
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
-from node.message.records import Record, read_record
+from node.message.records import Record
 from node.system.cooperative import yield_if_due
 
 SEARCHED_MAX = 10_000
@@ -130,16 +131,18 @@ class Cursor(NamedTuple):
         number: the 1-based rank of the next ready message. 0: it is not known.
         position: see `browse`.
         is_by_place: the walk in the queue's order is over. Of `position`, only the place says where to go on.
+        behind: see `browse`. Only a search with an end has it, because no node before release 1.3 can read it.
     """
 
     state: MessageState
     number: int = 1
     position: Position = START_POSITION
     is_by_place: bool = False
+    behind: MessagePlace | None = None
 
     def __str__(self) -> str:
         """The opaque `next` and `from` of the API."""
-        text = ".".join(map(str, (int(self.state), self.number, *self.position)))
+        text = ".".join(map(str, (int(self.state), self.number, *self.position, *(self.behind or ()))))
         return text + BY_PLACE_SUFFIX if self.is_by_place else text
 
     @classmethod
@@ -149,7 +152,7 @@ class Cursor(NamedTuple):
         numbers = [int(part) for part in parts if is_number(part, NUMBER_DIGITS_MAX)]
         if (
             len(numbers) != len(parts)
-            or len(parts) != 8
+            or len(parts) not in (8, 11)
             or max(numbers) >= UINT64_LIMIT
             or numbers[0] > MessageState.RETAINED
         ):
@@ -160,6 +163,7 @@ class Cursor(NamedTuple):
             number,
             (position[0], position[1], position[2], position[3], position[4], position[5]),
             text.endswith(BY_PLACE_SUFFIX),
+            (position[6], position[7], position[8]) if position[6:] else None,
         )
 
 
@@ -405,6 +409,7 @@ class Search:
         # The index of the last entry, and whether it may have the wanted id.
         self._last_scanned_entry = (0, True)
         self._has_advanced = False
+        self._batches = Batches(partial(view.entry, group), view.await_disk_read, self.generation)
         self._entry_discount = 1 if MessageState.RETAINED in filters.states else ENTRY_DISCOUNT
 
     @property
@@ -423,6 +428,12 @@ class Search:
                 if not self.has_budget:
                     return
                 continue
+            if step and self.filters.names is None:
+                await self._batches.load(
+                    step, lambda: self.has_budget and self._view.queues.get(self._group) is machine
+                )
+                if self._view.queues.get(self._group) is not machine:
+                    return
             for run in step:
                 if not self._begin(run):
                     return
@@ -467,7 +478,8 @@ class Search:
             for state in states:
                 if state >= first.state:
                     self.cursor = first if state == first.state else Cursor(state)
-                    yield from machine.browse(self._uid, state, self.cursor.position)
+                    steps = browse(queue, state, self.cursor.position, self.cursor.behind)
+                    yield from self._batches.gather(steps, lambda: self.left)
             first = Cursor(filters.states[0], number=0, is_by_place=True)
         if is_complete:
             self.cursor = first
@@ -479,7 +491,11 @@ class Search:
         A search ends here, and not behind the run before, because its caller may remove that one.
         """
         assert self.cursor is not None, "the search is not over"
-        self._advance(run, self.cursor.number, 0)
+        before = self.cursor
+        begun = self._advance(run, before.number, 0)
+        is_in_lane = run.state == MessageState.READY and not before.is_by_place
+        if is_in_lane and self._has_advanced and self.filters.end is not None:
+            self.cursor = begun._replace(behind=before.position[3:])
         had_advanced, self._has_advanced = self._has_advanced, True
         return self.has_budget or not had_advanced
 
@@ -520,20 +536,12 @@ class Search:
             if run.state == MessageState.READY and not self.cursor.is_by_place
             else 0
         )
-        entry = self._entry(run, skipped) if self.filters.may_match_run(run) else None
-        provenance, ts = (
-            _provenance_and_time(entry, run, self.generation) if entry is not None else (NO_PROVENANCE, 0)
-        )
-        if (
-            entry is None
-            or self._count_if_lost(entry, run)
-            or not self.filters.matches_age(max(self._now_ms - ts, 0))
-        ):
+        content = self._content(run, skipped) if self.filters.may_match_run(run) else None
+        if content is None or not self.filters.matches_age(max(self._now_ms - content.ts, 0)):
             self._advance(run, number, run.messages)
             yield None
             return
-        command_offset, record = run.position[4:]
-        kept = read_run_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
+        (provenance, ts, kept), record = content, run.position[5]
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
                 return
@@ -558,6 +566,15 @@ class Search:
             )
         self._advance(run, number, run.messages)
 
+    def _content(self, run: BrowsedRun, skipped: int) -> RunContent | None:
+        """None: see `_entry`."""
+        if not skipped and (content := self._batches.take(run)) is not None:
+            return content
+        entry = self._entry(run, skipped)
+        if entry is None or self._count_if_lost(entry, run):
+            return None
+        return content_of(entry, run, self.generation, skipped)
+
     def _advance(self, run: BrowsedRun, number: int, passed: int) -> Cursor:
         """Move the cursor past the first `passed` messages of a run."""
         assert self.cursor is not None, "the search is not over"
@@ -565,15 +582,14 @@ class Search:
         is_by_place = self.cursor.is_by_place
         if not is_by_place or (number and state == MessageState.READY):
             number += passed
-        self.cursor = Cursor(state, number, cursor_after(run, passed), is_by_place)
+        behind = None if passed or is_by_place else self.cursor.behind
+        self.cursor = Cursor(state, number, cursor_after(run, passed), is_by_place, behind)
         return self.cursor
 
     def _count_if_lost(self, entry: Entry, run: BrowsedRun) -> bool:
-        """Whether the queue has moved without these messages."""
-        is_lost = entry.kind != EntryKind.HOLLOW and is_placeholder(entry.data, run.position[4])
-        if is_lost:
+        if was_lost := is_lost(entry, run):
             self._count_unreadable(run)
-        return is_lost
+        return was_lost
 
     def _count_unreadable(self, run: BrowsedRun) -> None:
         assert self.cursor is not None, "the search is not over"
@@ -605,25 +621,3 @@ def _part_before(run: BrowsedRun, end: MessagePlace) -> BrowsedRun:
     if run.position[3:5] != end[:2]:
         return run
     return run._replace(messages=min(run.messages, end[2] - run.position[5]))
-
-
-def _provenance_and_time(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:
-    """Where and when the first message of a run has come into its queue."""
-    for first, found in commands.find_all(entry.data, *run.position[4:], run.messages) if generation else ():
-        if found.data and (provenance := found.provenance):
-            return provenance.after(run.position[5] - first), arrival_ms(
-                found.data, found.command_offset, entry.ts
-            )
-    return Provenance(generation, *run.position[3:]), entry.ts
-
-
-def read_run_messages(
-    data: bytes, command_offset: int, first: int, count: int
-) -> Iterator[tuple[int, Record, bool]]:
-    """The messages of a run that its entry still has: the record's number, it, and whether it is a dead letter."""
-    for start, found in commands.find_all(data, command_offset, first, count):
-        if found.data:
-            offset, is_dead_letter = found.offset, commands.is_dead_letter(found.data, found.command_offset)
-            for number in range(start, start + found.messages):
-                message, offset = read_record(found.data, offset)
-                yield number, message, is_dead_letter

@@ -1,0 +1,130 @@
+"""Reads the messages of browsed runs from their log entries.
+
+The order of a queue may jump between entries with each message, as when the messages were delayed. To load an entry
+for each would cost the more, the fewer of the entries fit into the store's cache. So such runs are read in batches, in
+the order of the log.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+from cluster.interfaces import LostEntry, ReadPending, RepairPending
+from cluster.types import Entry, EntryKind
+from node.broker.queues import commands
+from node.broker.queues.browse import RUNS_AT_ONCE, BrowsedRun
+from node.broker.queues.commands.provenance import Provenance
+from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
+from node.message.records import Record, read_record
+from node.system.cooperative import yield_if_due
+
+BATCH_BYTES_MAX: Final = 16 << 20
+"""Of the messages of one batch. Those beyond it are read when their turn comes."""
+BATCH_GROWTH: Final = 3
+SHORT_RUN_MESSAGES_MAX: Final = 16
+"""A longer run is worth an entry's load of its own."""
+
+
+class RunContent(NamedTuple):
+    """Where and when the first message of a run came into its queue, and the result of `read_run_messages`."""
+
+    provenance: Provenance
+    ts: int
+    messages: Iterable[tuple[int, Record, bool]]
+
+
+class Batches:
+    """Those of one search. They begin small, because it may need only a few messages."""
+
+    def __init__(
+        self,
+        entry_at: Callable[[int], Entry],
+        await_disk_read: Callable[[], Awaitable[None]],
+        generation: int,
+    ) -> None:
+        self._entry_at = entry_at
+        self._await_disk_read = await_disk_read
+        self._generation = generation
+        self._runs_min = 0
+        self._contents: dict[BrowsedRun, RunContent] = {}
+
+    def gather(
+        self, steps: Iterable[list[BrowsedRun]], runs_max: Callable[[], int]
+    ) -> Iterator[list[BrowsedRun]]:
+        """Join the steps of a browse into batches. An empty step stands for each that is held back."""
+        batch: list[BrowsedRun] = []
+        for step in steps:
+            batch += step
+            if len(batch) < min(self._runs_min, runs_max()):
+                yield []
+                continue
+            yield batch
+            batch = []
+        yield batch
+
+    async def load(self, batch: Sequence[BrowsedRun], may_go_on: Callable[[], bool]) -> None:
+        """Read a batch that jumps between entries. A run that is unreadable is left to the caller."""
+        indexes = [run.position[3] for run in batch]
+        self._contents = {}
+        if indexes == sorted(indexes):
+            return
+        if not self._runs_min:
+            self._runs_min = RUNS_AT_ONCE
+            return
+        room_bytes, entry, index = BATCH_BYTES_MAX, None, 0
+        for run in sorted(batch, key=lambda each: each.position[3]):
+            if room_bytes <= 0 or not may_go_on():
+                return
+            if index != run.position[3]:
+                index = run.position[3]
+                entry = await self._load_entry(index, may_go_on)
+            if entry is not None and run.messages <= SHORT_RUN_MESSAGES_MAX and not is_lost(entry, run):
+                content = content_of(entry, run, self._generation)
+                messages = list(content.messages)
+                self._contents[run] = content._replace(messages=messages)
+                room_bytes -= sum([len(record.header) + len(record.body) for _, record, _ in messages])
+            await yield_if_due()
+        if (BATCH_BYTES_MAX - room_bytes) * BATCH_GROWTH <= BATCH_BYTES_MAX:
+            self._runs_min = len(batch) * BATCH_GROWTH
+
+    def take(self, run: BrowsedRun) -> RunContent | None:
+        return self._contents.pop(run, None)
+
+    async def _load_entry(self, index: int, may_go_on: Callable[[], bool]) -> Entry | None:
+        while may_go_on():
+            try:
+                return self._entry_at(index)
+            except ReadPending:
+                await self._await_disk_read()
+            except (RepairPending, LostEntry, KeyError):
+                break
+        return None
+
+
+def is_lost(entry: Entry, run: BrowsedRun) -> bool:
+    """Whether the queue has moved without these messages."""
+    return entry.kind != EntryKind.HOLLOW and is_placeholder(entry.data, run.position[4])
+
+
+def content_of(entry: Entry, run: BrowsedRun, generation: int, skipped: int = 0) -> RunContent:
+    """The messages, without the first `skipped`, are read as they are asked for."""
+    command_offset, record = run.position[4:]
+    messages = read_run_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
+    for first, found in (
+        commands.find_all(entry.data, command_offset, record, run.messages) if generation else ()
+    ):
+        if found.data and (provenance := found.provenance):
+            ts = arrival_ms(found.data, found.command_offset, entry.ts)
+            return RunContent(provenance.after(record - first), ts, messages)
+    return RunContent(Provenance(generation, *run.position[3:]), entry.ts, messages)
+
+
+def read_run_messages(
+    data: bytes, command_offset: int, first: int, count: int
+) -> Iterator[tuple[int, Record, bool]]:
+    """The messages of a run that its entry still has: the record's number, it, and whether it is a dead letter."""
+    for start, found in commands.find_all(data, command_offset, first, count):
+        if found.data:
+            offset, is_dead_letter = found.offset, commands.is_dead_letter(found.data, found.command_offset)
+            for number in range(start, start + found.messages):
+                message, offset = read_record(found.data, offset)
+                yield number, message, is_dead_letter

@@ -1,0 +1,240 @@
+"""A selection covers the messages that were there when it began, each once, across all its pages."""
+
+from collections import Counter
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from node.broker.version import Capability
+from node.management.api.resources.messages import search
+from node.message.field_types import Decimal
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
+from tests.management.api.client import ApiDriver
+from tests.management.api.resources.messages.test_message_ops import (
+    MESSAGES,
+    api,  # noqa: F401 - a fixture
+    browse,
+    operate,
+    publish,
+    reject,
+    texts,
+)
+from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
+from tests.management.api.test_moved_messages import move
+from tests.sim.steps import step
+
+# ruff: noqa: F811 - the fixture `api` is imported
+
+HOUR_MS = 3_600_000
+NAMES = [f"m{number}" for number in range(12)]
+
+
+def in_pages(
+    api: ApiDriver,
+    action: str,
+    body: dict[str, Any],
+    between: Callable[[], object] = int,
+    queue: str = "jobs",
+) -> Counter[str]:
+    totals, body = Counter[str](), {"all": True, "limit": 3, **body}
+    while True:
+        answer = operate(api, action, body, queue)
+        body["from"] = answer.pop("next")
+        totals.update(answer)
+        if body["from"] is None:
+            return +totals
+        between()
+
+
+def publish_in_reverse(api: ApiDriver, after_ms: int) -> None:
+    """The later a message comes, the sooner it is due."""
+    for number, name in enumerate(NAMES):
+        publish(api, name, **{"x-delay": after_ms + 1_000 * (len(NAMES) - number)})
+
+
+def test_move_keeps_an_order_that_is_not_that_of_the_log(api: ApiDriver) -> None:
+    publish_in_reverse(api, 0)
+    api.alone.wait(400)
+    assert [(each["payload"], each["state"]) for each in browse(api)] == [
+        (name, "ready") for name in NAMES[::-1]
+    ]
+    assert in_pages(api, "move", {"to": "dead"}) == {"moved": 12}
+    assert (texts(api), texts(api, "dead")) == ([], NAMES[::-1])
+
+
+def test_messages_whose_delay_ends_meanwhile_are_removed(api: ApiDriver) -> None:
+    publish_in_reverse(api, 5_000)
+    assert in_pages(api, "delete", {}, lambda: api.alone.wait(400)) == {"deleted": 12}
+    assert texts(api) == []
+
+
+def test_messages_that_come_back_meanwhile_are_removed(api: ApiDriver) -> None:
+    publish(api, *NAMES)
+    client = api.connect()
+    client.send(1, m.BasicQos(prefetch_count=2))
+    client.send(1, m.BasicConsume(queue="jobs", consumer_tag="c"))
+    client.send(1, m.BasicCancel(consumer_tag="c"))
+    api.alone.wait(3)
+    assert in_pages(api, "delete", {}, lambda: client.send(1, m.BasicRecover(requeue=True))) == {
+        "deleted": 12
+    }
+
+
+def test_held_messages_are_counted_once(api: ApiDriver) -> None:
+    publish(api, *NAMES)
+    client = api.connect()
+    for _ in range(5):
+        client.send(1, m.BasicGet(queue="jobs"))
+        api.alone.wait(40)
+    assert api("POST", f"dry-run/{MESSAGES}/delete", {"all": True}).json == {
+        "deleted": 7,
+        "unacked": 5,
+        "unreadable": 0,
+        "next": None,
+    }
+    assert in_pages(api, "delete", {}) == {"deleted": 7, "unacked": 5}
+    assert in_pages(api, "delete", {"state": "ready"}) == {}
+
+
+def test_later_arrivals_stay(api: ApiDriver) -> None:
+    publish(api, *NAMES)
+    assert in_pages(api, "delete", {}, lambda: publish(api, "late")) == {"deleted": 12}
+    assert set(texts(api)) == {"late"}
+
+
+def test_until_of_a_browse_bounds_a_later_deletion(api: ApiDriver) -> None:
+    publish(api, "counted")
+    until = api("GET", MESSAGES).json["until"]
+    publish(api, "late")
+    assert in_pages(api, "delete", {"until": until}) == {"deleted": 1}
+    assert texts(api) == ["late"]
+
+
+def test_redrive_ends_although_its_letters_die_again(api: ApiDriver) -> None:
+    publish(api, "stranger", queue="dead")
+    publish(api, *NAMES)
+    reject(api, 12)
+    assert in_pages(api, "redrive", {}, lambda: reject(api, len(texts(api))), "dead") == {
+        "redriven": 12,
+        "left": 1,
+    }
+
+
+@pytest.mark.parametrize("delay_ms", [0, HOUR_MS // 2, 2 * HOUR_MS])
+def test_reschedule_meets_each_message_once(api: ApiDriver, delay_ms: int) -> None:
+    publish_in_reverse(api, HOUR_MS)
+    assert in_pages(api, "reschedule", {"delay_ms": delay_ms}) == {"rescheduled": 12}
+    assert len({each.get("deliver_at_ms") for each in browse(api)}) == 1
+    assert texts(api) == (NAMES if delay_ms else NAMES[::-1])
+
+
+def test_ready_messages_are_rescheduled_once(api: ApiDriver) -> None:
+    publish(api, *NAMES)
+    assert in_pages(api, "reschedule", {"delay_ms": 0, "state": "ready"}) == {"rescheduled": 12}
+
+
+def test_search_that_ends_by_its_budget_skips_nothing(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    publish_in_reverse(api, 0)
+    api.alone.wait(400)
+    with monkeypatch.context() as patch:
+        patch.setattr(search, "SEARCHED_MAX", 2)
+        assert in_pages(api, "move", {"to": "dead", "text": "m1"}) == {"moved": 3}
+    assert texts(api, "dead") == ["m11", "m10", "m1"]
+    assert not any(each["redelivered"] for each in browse(api))
+
+
+def test_selection_outlasts_moves_of_its_queue() -> None:
+    site, body, deleted = Site(nodes=4), {"all": True, "limit": 15}, 0
+    for node in (1, 4, 2):
+        answer = site.apis[node]("POST", f"{QUEUE}/messages/delete", body).json
+        deleted, body["from"] = deleted + answer["deleted"], answer["next"]
+        site.client.amqp.publish(1, "", "q", b"late")
+        step(site.cluster, site.client, 50)
+        move(site)
+    assert (deleted, body["from"]) == (COUNT, None)
+    assert [each["payload"] for each in site.api("GET", f"{QUEUE}/messages").json["messages"]] == ["late"] * 3
+
+
+def test_browse_goes_on_when_its_next_message_is_removed(api: ApiDriver) -> None:
+    publish_in_reverse(api, 0)
+    api.alone.wait(400)
+    cursor = api("GET", f"{MESSAGES}?count=4").json["next"]
+    operate(api, "delete", {"ids": [each["id"] for each in browse(api)[4:6]]})
+    assert [each["payload"] for each in api("GET", f"{MESSAGES}?from={cursor}").json["messages"]] == NAMES[
+        5::-1
+    ]
+
+
+def test_cluster_before_release_1_3_gets_cursors_that_its_nodes_can_read(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Capability, "COMPLETE_SELECTIONS", api.view.metadata.version + 1)
+    publish(api, *NAMES)
+    assert set(api("GET", f"{MESSAGES}?count=1&order=complete").json["next"]) <= set("0123456789.")
+    assert in_pages(api, "delete", {}) == {"deleted": 12}
+
+
+@pytest.mark.parametrize("action", ["delete", "move", "redrive", "reschedule"])
+def test_dry_run_changes_nothing(api: ApiDriver, action: str) -> None:
+    publish(api, *NAMES)
+    reject(api, 12)
+    body = {"move": {"to": "jobs"}, "reschedule": {"delay_ms": 9, "state": "ready"}}.get(action, {})
+    answer = api("POST", f"dry-run/queues/%2F/dead/messages/{action}", {"all": True, **body}).json
+    api.alone.wait(3)
+    assert (next(iter(answer.values())), texts(api, "dead"), texts(api)) == (12, NAMES, [])
+
+
+def test_all_header_filters_must_match(api: ApiDriver) -> None:
+    for customer in ("ann", "bob"):
+        for region in ("eu", "us"):
+            publish(api, f"{customer} {region}", customer=customer, region=region)
+    found = api("GET", f"{MESSAGES}?header=customer%3Dann&header=region%3Dus").json["messages"]
+    assert [each["payload"] for each in found] == ["ann us"]
+    assert api("GET", f"{MESSAGES}?text=ann&text=bob").status == 400
+    assert operate(api, "delete", {"header": ["customer=ann", "region=eu"]})["deleted"] == 1
+    assert texts(api) == ["ann us", "bob eu", "bob us"]
+
+
+@pytest.mark.parametrize(
+    "empty",
+    [
+        *[{name: ""} for name in ("text", "header", "known_as", "message_id", "state", "until", "ids")],
+        *[{name: None} for name in ("text", "routing_key", "exchange", "age_s_max")],
+        *[{"header": value} for value in ([], ["=ann"], ["customer", ""])],
+        {"headers": "customer=ann"},
+    ],
+    ids=str,
+)
+def test_empty_or_misspelt_filter_is_refused(api: ApiDriver, empty: dict[str, Any]) -> None:
+    publish(api, "a", customer="bob")
+    assert operate(api, "delete", {"all": True, **empty}) == 400
+    assert texts(api) == ["a"]
+
+
+def test_no_ids_select_nothing(api: ApiDriver) -> None:
+    publish(api, "a")
+    assert operate(api, "delete", {"all": True, "ids": []})["deleted"] == 0
+
+
+@pytest.mark.parametrize(
+    ("value", "typed"),
+    [(b"ann", "ann"), (Decimal(2, 110), "1.1"), (Decimal(2, 110), "1.10"), (True, "true"), ([b"a"], '["a"]')],
+)
+def test_header_is_found_as_it_is_shown(api: ApiDriver, value: Any, typed: str) -> None:
+    api.connect().publish("jobs", b"a", properties=BasicProperties(headers={"h": value}))
+    api.alone.wait(1)
+    assert operate(api, "delete", {"header": f"h={typed}0x"})["deleted"] == 0
+    assert operate(api, "delete", {"header": f"h={typed}"})["deleted"] == 1
+
+
+def test_message_id_does_not_select_the_reply_to_it(api: ApiDriver) -> None:
+    client = api.connect()
+    client.publish("jobs", b"request", properties=BasicProperties(message_id="42"))
+    client.publish("jobs", b"reply", properties=BasicProperties(correlation_id="42"))
+    api.alone.wait(1)
+    assert operate(api, "delete", {"message_id": "42"})["deleted"] == 1
+    assert texts(api) == ["reply"]
