@@ -2,14 +2,15 @@
 
 from collections import deque
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import Final, NamedTuple
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, NamedTuple
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import Parameter, ParameterKey
 from node.broker.metadata.records import LinkRecord
 from node.links.kinds import KINDS
-from node.links.spec import LinkParameter, LinkSpec
+from node.links.notes import Notes, former_sources_in, memo_in
+from node.links.spec import LinkKind, LinkParameter, LinkSpec
 from node.links.uri import Uri
 
 SEARCH_STEPS_MAX: Final = 2_000
@@ -60,6 +61,7 @@ class _ParameterLinks:
 
     parameter: Parameter
     record: LinkRecord | None
+    notes: Notes
     links: list[LinkId] = field(default_factory=list)
     search: Iterator[int] | None = None
     topology: Hashable = None
@@ -86,8 +88,9 @@ class Catalog:
     def step(self, applied: int) -> list[Change]:
         """Follow the metadata, which is applied up to this entry, for a bounded time."""
         self._applied_index = applied
-        if (version := self._metadata.parameters_version) != self._parameters_version:
-            self._parameters_version = version
+        parameters_version = (self._metadata.parameters_version, self._metadata.links.note_change_count)
+        if parameters_version != self._parameters_version:
+            self._parameters_version = parameters_version
             self._read_parameters()
         if self._entries and (version := self._metadata.declarations_version) != self._topology_version:
             self._topology_version = version
@@ -111,10 +114,11 @@ class Catalog:
         for parameter in self._metadata.parameters.of_components(KINDS):
             names = parameter[1:4]
             record, entry = self._metadata.links.get(*names), old.pop(names, None)
-            if entry is None or (entry.parameter, entry.record) != (parameter, record):
+            notes = self._metadata.links.notes(names)
+            if entry is None or (entry.parameter, entry.record, entry.notes) != (parameter, record, notes):
                 if entry is not None:
                     entry.search = None
-                entry = _ParameterLinks(parameter, record, [] if entry is None else entry.links)
+                entry = _ParameterLinks(parameter, record, notes, [] if entry is None else entry.links)
                 entry.search = self._discover_links(entry)
                 self._searching_entries.appendleft(entry)  # an operator waits for it
             self._entries[names] = entry
@@ -137,7 +141,8 @@ class Catalog:
         try:
             settings = kind.parse(vhost, entry.parameter.value)
             key = 0 if record is None else record.key
-            for spec in kind.specs(self._metadata, LinkParameter(vhost, name, settings, key)):
+            parameter = LinkParameter(vhost, name, settings, key, memo_in(entry.notes))
+            for spec in self._specs(kind, parameter, entry.notes):
                 if spec is not None:
                     link = LinkId(vhost, component, name, spec.type, spec.name)
                     found[link] = DesiredLink(link, record, spec, settings.uris)
@@ -151,6 +156,22 @@ class Catalog:
             }
         entry.index = index
         self._replace(entry, found)
+
+    def _specs(
+        self, kind: LinkKind[Any], parameter: LinkParameter[Any], notes: Notes
+    ) -> Iterator[LinkSpec | None]:
+        """A former source has no drain while another link uses its buffer, as when a policy has come back."""
+        used: set[Hashable] = set()
+        for spec in kind.specs(self._metadata, parameter):
+            if spec is not None:
+                used |= spec.places
+            yield spec
+        for name, origin in former_sources_in(notes):
+            assert kind.drain is not None
+            drain = kind.drain(self._metadata, parameter, origin)
+            if used.isdisjoint(drain.places):
+                used |= drain.places
+                yield replace(drain, name=name, is_drain=True)
 
     def _replace(self, entry: _ParameterLinks, found: dict[LinkId, DesiredLink]) -> None:
         self._changes += [(self.links.pop(link), None) for link in entry.links if link not in found]

@@ -25,6 +25,7 @@ from node.links.interfaces import (
     Status,
     StopReason,
 )
+from node.links.notes import forget_former_source, former_sources_in
 from node.links.spec import LinkStart
 from node.links.uri import Uri
 from node.session.faults import LINK
@@ -249,8 +250,14 @@ class Instance:
             if self._guard.fault is not None or self.status.state is State.STOPPED:
                 self._link, self._ended_ms = None, self._core.now_ms()
                 if self._is_finished:
-                    self._node.report(Report(f"{self.desired.id} has moved its messages, and deletes itself"))
+                    self._report_end()
         return self.status
+
+    def _report_end(self) -> None:
+        link = self.desired.id
+        count = self._core.metadata.links.progress(link[:3], link.type_and_name).forwarded
+        count += self.unsaved.forwarded
+        self._node.report(Report(f"{link} has moved its messages, {count} in all, and deletes itself"))
 
     @property
     def _is_finished(self) -> bool:
@@ -333,17 +340,29 @@ class Instance:
 
     def _save_if_changed(self) -> None:
         progress = self._progress
-        if not self._is_saving and (progress != self._saved_progress or self._is_finished):
+        if not self._is_saving and (progress != self._saved_progress or self._may_end):
             self._core.frontend.context.requests.run(self._save, progress, owner=self)
+
+    @property
+    def _is_drain(self) -> bool:
+        return self.desired.spec is not None and self.desired.spec.is_drain
+
+    @property
+    def _may_end(self) -> bool:
+        """The end of a parameter would delete the buffers of its former sources, so it waits for their drains."""
+        if not self._is_finished:
+            return False
+        return self._is_drain or not any(former_sources_in(self._core.metadata.links.notes(self._record[:3])))
 
     def _save(self, task: Task, progress: LinkProgress) -> Script:
         request_id = task.request(METADATA_GROUP)
-        if self._is_finished:
+        link = self.desired.id
+        command = changes.save_link_progress(request_id, self._record, link.type_and_name, self.unsaved)
+        if self._may_end and self._is_drain:
+            command += forget_former_source(self._record, link.name)
+            command += changes.forget_link_progress(self._record, link.type_and_name)
+        elif self._may_end:
             command = changes.end_link(request_id, self._record)
-        else:
-            command = changes.save_link_progress(
-                request_id, self._record, self.desired.id.type_and_name, self.unsaved
-            )
         self._is_saving = True
         self._core.submit(METADATA_GROUP, command)
         try:

@@ -1,20 +1,27 @@
-"""Removes what a deleted link has left at its source, such as its queue; and a changed link at its old source.
+"""Removes what a deleted link has left at its source, such as its buffer; and a changed link at its old source.
+
+Only the deletion of a parameter deletes a buffer with its messages. After any other change, such as of a policy, the
+buffer is noted as a former source, and drained (notes.py).
 
 Only memory has the link by then. Its owner tries a few times. Every other node remembers it for the time of a failover,
 in case there was no owner.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from cluster.backoff import Backoff
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from node.broker.metadata.records import LinkProgress
 from node.links.catalog import DesiredLink, LinkId
+from node.links.checkpointer import resume_point_in
 from node.links.instance import Instance, LinkEnvironment, Report
 from node.links.interfaces import StopReason
+from node.links.notes import save_former_source
+from node.links.permissions import authors_refusal
 
 ATTEMPTS_MAX: Final = 6
 RETRY_BACKOFF_MS: Final = (2_000, 32_000)
@@ -51,7 +58,8 @@ class Leftovers:
     def add(self, desired: DesiredLink, instance: Instance | None) -> None:
         """`instance` still runs the link. It is ticked here from now on."""
         if instance is not None:
-            instance.stop(StopReason.DELETED)
+            is_drained = self._origin_to_drain(desired) is not None
+            instance.stop(StopReason.HANDED_OVER if is_drained else StopReason.DELETED)
         self._leftovers[_Leftover(desired, self._node.core.now_ms(), self._owns(desired), instance)] = None
 
     def instances(self) -> list[Instance]:
@@ -84,10 +92,37 @@ class Leftovers:
         self._leftovers.clear()
 
     def _begin_cleanup(self, leftover: _Leftover) -> None:
-        if leftover.is_fresh or not self._may_be_in_use(leftover.desired):
+        if (origin := self._origin_to_drain(leftover.desired)) is not None:
+            self._note_former_source(leftover.desired, origin)
+            del self._leftovers[leftover]
+        elif leftover.is_fresh or not self._may_be_in_use(leftover.desired):
             leftover.instance = Instance(self._node, leftover.desired, is_cleanup=True)
         else:
             del self._leftovers[leftover]
+
+    def _origin_to_drain(self, old: DesiredLink) -> Any:
+        """None: it has no buffer, its parameter is deleted, or its authors may no longer read what waits there."""
+        assert old.record is not None
+        assert old.spec is not None
+        metadata = self._node.core.metadata
+        record = metadata.links.get(*old.id[:3])
+        if record is None or record.key != old.record.key or authors_refusal(metadata, old.spec.authors):
+            return None
+        return next((each.origin for each in old.spec.buffers), None)
+
+    def _note_former_source(self, old: DesiredLink, origin: Any) -> None:
+        """The drain of a stream goes on from the offset of the link."""
+        assert old.record is not None
+        core, record = self._node.core, old.record
+        drain = old.id._replace(name=f"{old.id.name} (former source {record.revision + 1})")
+        command = save_former_source(record, drain.name, origin)
+        checkpoint = core.metadata.links.progress(old.id[:3], old.id.type_and_name).checkpoint
+        if resume_point_in(checkpoint) is not None and drain not in self._links:
+            progress = LinkProgress(checkpoint=checkpoint)
+            command += changes.save_link_progress(0, record, drain.type_and_name, progress)
+        if old.id not in self._links:
+            command += changes.forget_link_progress(record, old.id.type_and_name)
+        core.submit(METADATA_GROUP, command)
 
     def _on_attempt_ended(self, leftover: _Leftover, instance: Instance, now_ms: int) -> None:
         leftover.instance = None
@@ -123,9 +158,11 @@ class Leftovers:
         )
 
 
-def needs_cleanup(old: DesiredLink, new: DesiredLink | None) -> bool:
+def needs_cleanup(old: DesiredLink, new: DesiredLink | None, links: Iterable[DesiredLink]) -> bool:
     """Whether a change calls for a clean-up. A link that has never run must not touch what may be another broker's."""
     if old.record is None or old.spec is None or not old.record.has_run:
+        return False
+    if old.spec.is_drain and any(each.spec and each.spec.places & old.spec.places for each in links):
         return False
     if new is None or new.spec is None:
         return new is None

@@ -53,7 +53,7 @@ SHED_BLOCKED_MS: Final = 10_000
 SLOW_START_MAX: Final = 1 << 16
 """After so many messages, the prefetch is the source's own again. AMQP has no higher one."""
 EMPTY_SOURCE_TIMEOUT_MS: Final = 5_000
-"""A link that `ends_with_backlog` also ends when its source has been empty for so long: others took the rest."""
+"""Of a link that `ends_when_empty`. One that `ends_with_backlog` also ends then: others took the rest."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -64,6 +64,7 @@ class LinkOptions:
         reconnect_ms: the first delay after a failure. It doubles up to `RECONNECT_MS_MAX`.
         count_max: after so many messages it stops as `DELETED`, with `remaining` 0.
         ends_with_backlog: without a `count_max`, the backlog at the start is that.
+        ends_when_empty: it stops as it does after `count_max` when its source has run dry.
         countdown: keeps that count right through failures.
         lifetime_ms: so long after it has begun to run, it stops as it does after `count_max`.
         has_demand: it takes new messages only while this is true.
@@ -76,6 +77,7 @@ class LinkOptions:
     reconnect_ms: int = 1_000
     count_max: int | None = None
     ends_with_backlog: bool = False
+    ends_when_empty: bool = False
     countdown: "Countdown | None" = None
     lifetime_ms: int | None = None
     has_demand: Callable[[], bool] = lambda: True
@@ -171,9 +173,13 @@ class Link:
             if self._expires_ms is None and self._status.state in (State.RUNNING, State.BLOCKED):
                 self._expires_ms = now_ms + self._options.lifetime_ms
             if self._expires_ms is not None and now_ms >= self._expires_ms:
-                self._status.remaining = 0
-                self.stop(StopReason.DELETED)
+                self.end_early()
         self.changed()
+
+    def end_early(self) -> None:
+        """Stop as after `count_max`."""
+        self._status.remaining = 0
+        self.stop(StopReason.DELETED)
 
     def _watch_source(self, now_ms: int) -> None:
         """A backlog lacks what is assigned to the link, so a source may only seem empty while links wait for memory."""
@@ -199,7 +205,7 @@ class Link:
             and source is not None
             and source.is_consuming
         ):
-            if self._options.ends_with_backlog:
+            if self._options.ends_with_backlog or self._options.ends_when_empty:
                 self._status.remaining = 0
             if self._options.countdown is not None:
                 self._options.countdown.expects_repeats = False

@@ -39,6 +39,7 @@ TAKEOVER_DELAY_MS: Final = 4 * TICK_MS
 NO_OWNER_REASON: Final = "no node runs it now: if that lasts, see `warren status`"
 LOW_MEMORY_REASON: Final = "its node is low on memory: it starts when there is room"
 HELD_BACK_REASON: Final = "its node has run out of memory, and holds it back: see the alarm out_of_memory"
+FORMER_SOURCE_HINT: Final = "; if that broker is gone for good, delete the link's former sources"
 MEMORY_WAIT_WARNING_MS: Final = 10_000
 """When links have waited for their budget for so long, the log says it."""
 
@@ -192,7 +193,7 @@ class LinkManager:
             return
         self._owned_shards, self._shard_counts = self._led_shards(), self._recent_shard_counts()
         for old, new in changes:
-            if old is not None and needs_cleanup(old, new):
+            if old is not None and needs_cleanup(old, new, self._catalog.links.values()):
                 self._leftovers.add(old, self._instances.pop(old.id, None))
         inputs = (self._owned_shards, self._shard_counts, self._core.metadata.accounts_version)
         if changes or inputs != self._last_assign_inputs:
@@ -316,6 +317,8 @@ def link_row(
             (PAUSED, _why_paused(desired)) if desired.is_paused else (seen.state.value, seen.reason)
         )
     saved = metadata.links.progress(link[:3], link.type_and_name)
+    if spec is not None and spec.is_drain and reason.startswith("source: ") and state == State.FAILED:
+        reason += FORMER_SOURCE_HINT
     place = resume_point_in(unsaved.checkpoint or saved.checkpoint)
     return {
         **link._asdict(),
@@ -340,8 +343,20 @@ def link_row(
         "stalled_s": status.stalled_ms // 1000,
         "remaining": saved.remaining if unsaved.remaining is None else unsaved.remaining,
         "exactly_once": status.is_exactly_once,
+        "is_drain": spec is not None and spec.is_drain,
+        "buffers": _buffers(desired),
         "details": {} if spec is None else dict(spec.details),
     }
+
+
+def _buffers(desired: DesiredLink) -> list[Row]:
+    """What a deletion would delete. Only a buffer in this cluster has a `vhost`."""
+    if desired.spec is None or desired.record is None or not desired.record.has_run:
+        return []
+    return [
+        {"uri": str(uri), "vhost": (uri.vhost or "/") if uri.is_local else None, "queue": queue}
+        for uri, queue, _ in desired.spec.buffers
+    ]
 
 
 def _why_paused(desired: DesiredLink) -> str:

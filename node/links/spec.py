@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import AuthorRecord, LinkProgress
@@ -29,12 +29,16 @@ S = TypeVar("S", bound=Settings)
 
 @dataclass(slots=True, frozen=True)
 class LinkParameter(Generic[S]):
-    """A valid parameter. `key` is random and never changes; 0: it has no record, so its links are paused."""
+    """A valid parameter. `key` is random and never changes; 0: it has no record, so its links are paused.
+
+    `memo`: the last result of `LinkKind.memo_for_change`, if there has been one.
+    """
 
     vhost: str
     name: str
     settings: S
     key: int
+    memo: Any = None
 
     def key_for(self, *names: str | int) -> int:
         """The key of one of its several links."""
@@ -63,6 +67,20 @@ class LinkStart:
     save_progress: Callable[[], None] = lambda: None
 
 
+class Buffer(NamedTuple):
+    """A queue that a link has made for itself, and that is deleted with it.
+
+    Attributes:
+        uri: of its broker.
+        queue: "" if only that broker knows the name.
+        origin: JSON, from which `LinkKind.drain` finds it again. None: it never needs a drain.
+    """
+
+    uri: Uri
+    queue: str
+    origin: Any = None
+
+
 @dataclass(slots=True, frozen=True)
 class LinkSpec:
     """A link that should exist. `type` and `name` tell it from the others of its parameter.
@@ -71,11 +89,12 @@ class LinkSpec:
         title: see `LinkContext`.
         settings: the link restarts when they change, and whenever its parameter does.
         places: where it leaves something, such as (host, vhost, queue) for each URI of its source. If it changes so
-            that none of them remains, or gets another key, its old form is stopped as deleted.
+            that none of them remains, or gets another key, leftovers.py takes its old form over.
         source: for operators, like `destination`. Without passwords, like `details`.
         details: JSON values, which the kind's own routes find in its row.
         shard: whose leader owns it; 0: the key decides.
         authors: who else has chosen what it reads, each with a vhost to which it needs access for that.
+        is_drain: it empties the buffer of a former source, and then ends by itself. See notes.py.
     """
 
     type: str
@@ -90,6 +109,8 @@ class LinkSpec:
     details: Mapping[str, Any] = field(default_factory=dict, compare=False)
     shard: int = 0
     authors: tuple[tuple[AuthorRecord, str], ...] = ()
+    buffers: tuple[Buffer, ...] = field(default=(), compare=False, repr=False)
+    is_drain: bool = False
 
 
 @dataclass(slots=True, frozen=True)
@@ -104,6 +125,9 @@ class LinkKind(Generic[S]):
             None for each miss.
         follows_topology: `specs` also depends on queues, exchanges, policies or other parameters.
         companions: further components, which start no links and so name no URIs, each with its `parse`.
+        memo_for_change: takes a parameter, its new settings and their revision. Returns JSON that its links need to
+            take over what waits for them. None: the memo stays as it is.
+        drain: takes a `Buffer.origin`, and gives the link that empties this buffer.
     """
 
     component: str
@@ -112,3 +136,5 @@ class LinkKind(Generic[S]):
     specs: Callable[[MetadataMachine, LinkParameter[S]], Iterable[LinkSpec | None]]
     follows_topology: bool = False
     companions: Mapping[str, Callable[[str, Any], object]] = field(default_factory=dict)
+    memo_for_change: Callable[[LinkParameter[S], S, int], Any] = lambda _parameter, _new, _revision: None
+    drain: Callable[[MetadataMachine, LinkParameter[S], Any], LinkSpec] | None = None

@@ -114,14 +114,12 @@ def _federation_findings(metadata: MetadataMachine, before: Record, after: Recor
         if selected_members(metadata, vhost, old, name) and not selected_members(metadata, vhost, new, name)
     ]
     if lost or all(key not in new for key in FEDERATION_KEYS):
-        has_buffer = bool(lost) and isinstance(before, ExchangeRecord)
-        yield Effect.ENDS_FEDERATION, federation_end_text(lost, has_buffer=has_buffer)
+        yield Effect.ENDS_FEDERATION, federation_end_text(lost)
 
 
-def federation_end_text(upstreams: Iterable[str], *, has_buffer: bool) -> str:
+def federation_end_text(upstreams: Iterable[str]) -> str:
     names = ", ".join(map(repr, upstreams))
-    text = f"federation from {names} ends" if names else "federation ends"
-    return f"{text}, and messages that wait upstream for an exchange are deleted" if has_buffer else text
+    return f"federation from {names} ends" if names else "federation ends"
 
 
 def _queue_findings(

@@ -10,15 +10,18 @@ from cluster.types import METADATA_GROUP, Query
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import ParameterKey
-from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions
+from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions, LinkProgress
 from node.broker.version import Capability
+from node.errors import PreconditionFailed
 from node.links.catalog import LinkId
 from node.links.federation.permissions import check_upstream_access
 from node.links.federation.upstreams import UPSTREAM_SET, selected_members
 from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.links.link import STOP_TIMEOUT_MS
 from node.links.manager import TICK_MS, LinkManager
+from node.links.notes import forget_former_source, former_sources_in, memo_in, save_memo
 from node.links.permissions import UNCHECKED_CREATOR_REFUSAL, check_creator, is_unchecked
+from node.links.spec import LinkParameter
 from node.management.interfaces import Caller, Command
 from node.management.queries import LATE_PEER_TIMEOUT_S, Queries
 from node.management.view.node import NodeView
@@ -28,6 +31,10 @@ STOP_S_MAX: Final = (STOP_TIMEOUT_MS + 4 * TICK_MS) / 1000
 """By then an owner has aborted a link that does not stop."""
 LONG_POLL_MS: Final = int(1000 * LATE_PEER_TIMEOUT_S) // 2
 """An owner holds its answer for so long. If it took longer, it could count as unreachable, and so as stopped."""
+UPGRADE_REFUSAL: Final = (
+    "a node of the earlier release would drop the messages that wait for this link: "
+    "change its source or its topics when all nodes are upgraded"
+)
 
 
 class ListLinks(Query, about="links"):
@@ -113,7 +120,40 @@ class LinkChanges:
         if names[1] not in KINDS or not self._view.has_version(METADATA_GROUP, Capability.LINKS):
             return self.store(names, value)
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
-        return lambda request_id: command(request_id, *names, value)
+        memo = self._memo_for_change(names, value)
+        return lambda request_id: command(request_id, *names, value) + memo
+
+    def _memo_for_change(self, names: ParameterKey, value: Any) -> changes.Parts:
+        """The command by which the links take over what waits for them, if they need one. Raises 406."""
+        vhost, component, name = names
+        metadata, kind = self._view.metadata, KINDS[component]
+        record, stored = metadata.links.get(*names), metadata.parameters.get(*names)
+        if record is None or stored is None:
+            return ()
+        try:
+            settings = kind.parse(vhost, stored.value)
+        except ValueError:  # an earlier release took it, and so it has no link
+            return ()
+        old = LinkParameter(vhost, name, settings, record.key, memo_in(metadata.links.notes(names)))
+        memo = kind.memo_for_change(old, kind.parse(vhost, value), record.revision + 1)
+        if memo is None:
+            return ()
+        if not self._view.has_version(METADATA_GROUP, Capability.CONFINED_ROUTES):
+            raise PreconditionFailed(UPGRADE_REFUSAL)
+        return save_memo(record, memo)
+
+    def forget_former_sources(self, names: ParameterKey) -> Command | None:
+        """Give up their drains, and delete their buffers. None: the parameter has none."""
+        links = self._view.metadata.links
+        record, drains = links.get(*names), [name for name, _ in former_sources_in(links.notes(names))]
+        if record is None or not drains:
+            return None
+        forget = tuple(part for name in drains for part in forget_former_source(record, name))
+        # Only for its reply: it adds nothing to the counts of a link, whose row goes with its drain.
+        link = f"{KINDS[record.component].type} {drains[0]}"
+        return lambda request_id: (
+            changes.save_link_progress(request_id, record, link, LinkProgress()) + forget
+        )
 
     def with_author(self, names: ParameterKey, command: Command) -> Command:
         """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""

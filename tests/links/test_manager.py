@@ -218,7 +218,7 @@ def test_only_a_changed_source_is_cleaned_up(site):
     site.there.client().publish("a", b"kept", exchange="amq.topic")
     site.shovel(**TAP | {"src_uri": ["amqp://there?heartbeat=5", "amqp://spare"]})
     assert site.here.bodies("out") == [b"kept"]
-    site.shovel(src_uri="amqp://there")
+    site.shovel(src_uri="amqp://there", seconds=10)
     assert site.queues_there() == ["in"]
 
 

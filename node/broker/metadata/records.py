@@ -318,6 +318,10 @@ class LinkProgress(NamedTuple):
     checkpoint: str = ""
 
 
+NOTE_PREFIX = "note: "
+"""Of a row of progress that belongs to no link, and only holds a text: see node/links/notes.py."""
+
+
 class LinkPermissions(IntEnum):
     """What the local ends of a link may do. The numbers are stored."""
 

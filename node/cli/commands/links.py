@@ -1,13 +1,14 @@
 """`warren links`: list, show, pause, resume, restart and delete shovels, upstreams and MQTT bridges."""
 
 import argparse
+from contextlib import suppress
 
 from node.cli.api_client import ApiClient, fill_path
 from node.cli.arguments import CommandHandler, Commands, add_command, add_group, add_json, add_name_completer
 from node.cli.commands.new_links import COMPONENT_BY_KIND, add_create_commands, fetch_link_names
-from node.cli.http_client import RequestError
+from node.cli.http_client import NotFound, RequestError
 from node.cli.listing import list_entities
-from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
+from node.cli.output import Item, format_count, print_line, print_note, show_item, show_json, show_list
 from node.management.alarms.links import is_stalled
 
 _COLUMNS = {
@@ -26,7 +27,6 @@ _UNCHECKED_NOTE = (
     "set them again as a stored user"
 )
 _LINK_PATH = "links/{vhost}/{component}/{name}"
-_PARAMETER_PATH = "parameters/{component}/{vhost}/{name}"
 
 
 def add_links(commands: Commands) -> None:
@@ -46,11 +46,7 @@ def add_links(commands: Commands) -> None:
             _make_link_command("POST", f"{_LINK_PATH}/restart", "restarted"),
             "let a link connect again at both ends",
         ),
-        (
-            "delete",
-            _make_link_command("DELETE", _PARAMETER_PATH, "deleted"),
-            "delete a link; a source queue keeps its messages",
-        ),
+        ("delete", _delete, "delete a link; a source queue keeps its messages"),
     ):
         parser = add_command(group, word, run, text, "orders", has_vhost=True)
         add_name_completer(
@@ -60,6 +56,15 @@ def add_links(commands: Commands) -> None:
             "--kind", choices=list(COMPONENT_BY_KIND), help="which one, if several have this name"
         )
     add_json(group.choices["show"])
+    delete = group.choices["delete"]
+    delete.add_argument(
+        "--force", action="store_true", help="also if messages wait in its buffer, which are lost"
+    )
+    delete.add_argument(
+        "--former-sources",
+        action="store_true",
+        help="keep the link, and delete only what it had before a change",
+    )
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
@@ -113,6 +118,57 @@ def _make_link_command(method: str, path: str, done: str) -> CommandHandler:
         print_line(f"{kind} {options.name} {done}")
 
     return run
+
+
+def _delete(api: ApiClient, options: argparse.Namespace) -> None:
+    vhost, kind = _find_vhost_and_kind(api, options)
+    component, name = COMPONENT_BY_KIND[kind], options.name
+    links = [
+        each
+        for each in api.get("links", vhost)
+        if (each["component"], each["parameter"]) == (component, name)
+    ]
+    subject, path = f"{kind} {name}", ["parameters", component, vhost, name]
+    if options.former_sources:
+        links = [each for each in links if each.get("is_drain")]
+        if not links:
+            raise RequestError(f"the {subject} has no former source: see warren links")
+        subject, path = f"former sources of {subject}", ["links", vhost, component, name, "former-sources"]
+    backlog = _describe_backlog(api, links)
+    if backlog and not options.force:
+        raise RequestError(f"the {subject} would be deleted with {backlog}: let them arrive, or add --force")
+    api.change("DELETE", *path)
+    print_line(f"{subject} deleted, with {backlog}" if backlog else f"{subject} deleted")
+
+
+def _describe_backlog(api: ApiClient, links: list[Item]) -> str:
+    """What waits in the buffers of these links, or "". Only a link that runs knows that of another broker."""
+    count, uncounted = 0, list[str]()
+    for link in links:
+        counts = [(each["uri"], _count_in_buffer(api, each)) for each in link.get("buffers", ())]
+        known = sum(each for _, each in counts if each is not None)
+        elsewhere = [uri for uri, each in counts if each is None]
+        count += max(known, link["lag"]) if elsewhere else known
+        if link["state"] != "running":
+            uncounted += elsewhere
+    parts = [format_count(count, "waiting message")] if count else []
+    if uncounted:
+        parts.append(f"an unknown number of messages at {', '.join(dict.fromkeys(uncounted))}")
+    return " and ".join(parts)
+
+
+def _count_in_buffer(api: ApiClient, buffer: Item) -> int | None:
+    """None: it is at another broker, the user may not see it, or it is a stream, which keeps what has been read."""
+    if buffer["vhost"] is None:
+        return None
+    with suppress(RequestError):
+        try:
+            queue = api.get("queues", buffer["vhost"], buffer["queue"])
+        except NotFound:
+            return 0
+        if "messages" in queue and queue["type"] != "stream":
+            return int(queue["messages"] + queue.get("messages_delayed", 0) + queue.get("messages_dlx", 0))
+    return None
 
 
 def _find_vhost_and_kind(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:

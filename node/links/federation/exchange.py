@@ -27,6 +27,7 @@ from node.broker.exchanges.federation_upstream import (
     FederationUpstream,
     Site,
 )
+from node.broker.metadata.records import ExchangeRecord
 from node.limits import NAME_BYTES_MAX
 from node.links.amqp.client import AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import RESOURCE_LOCKED, declare_missing
@@ -55,7 +56,7 @@ PRECONDITION_FAILED: Final = 406
 _MAIN_SUFFIX, _SPARE_SUFFIX, _LOCK_SUFFIX = " A", " B", " L"
 
 
-def _buffer_queue_name(federated: FederatedResource) -> str:
+def buffer_queue_name(federated: FederatedResource) -> str:
     """RabbitMQ's form. The cluster's name is not in it: that can change, and two downstreams can share it."""
     suffix = f" {federated.key:016x}"
     text = f"federation: {federated.upstream_name} -> warren:{federated.vhost}:{federated.name}"
@@ -64,16 +65,17 @@ def _buffer_queue_name(federated: FederatedResource) -> str:
 
 
 class ExchangeLink:
-    """A `RunningLink`."""
+    """A `RunningLink`. `is_drain`: see `LinkSpec`."""
 
-    def __init__(self, federated: FederatedResource, start: LinkStart) -> None:
+    def __init__(self, federated: FederatedResource, start: LinkStart, *, is_drain: bool = False) -> None:
         context, upstream = start.context, federated.upstream
         self._federated = federated
+        self._is_drain = is_drain
         self._metadata = start.node.metadata
         self._now_ms, self._random_bytes = context.now_ms, context.random_bytes
         self._site = federated.own_site(start)
         self._announced_site = federated.announced_site(start)
-        self._buffer_queue = _buffer_queue_name(federated)
+        self._buffer_queue = buffer_queue_name(federated)
         self._hop: Table = {}
         self._client: AmqpClient | None = None  # the latest
         self._main_bindings: BindingCopies | None = None  # None: that connection has not copied the bindings
@@ -101,6 +103,7 @@ class ExchangeLink:
                     message, upstream, self._hop, self._site, federated.name
                 ),
                 reconnect_ms=upstream.reconnect_ms,
+                ends_when_empty=is_drain,
                 stalls=StallRecord(start),
             ),
         )
@@ -108,6 +111,9 @@ class ExchangeLink:
     def tick(self) -> None:
         if self._client is not None and self._stop_reason is None:
             self._maintain(self._client, self._main_bindings)
+        if self._is_drain and self._stop_reason is None and self._own_exchange() is None:
+            self._stop_reason = StopReason.DELETED  # the messages have nowhere to go
+            self._link.end_early()
         self._link.tick()
 
     def stop(self, reason: StopReason) -> None:
@@ -127,6 +133,9 @@ class ExchangeLink:
                 status, state=State.BLOCKED, reason=reason, last_error=reason, last_error_ms=self._renewed_ms
             )
         return status
+
+    def _own_exchange(self) -> ExchangeRecord | None:
+        return self._metadata.topology.exchange(self._federated.vhost, self._federated.name)
 
     def _maintain(self, client: AmqpClient, copies: BindingCopies | None) -> None:
         if client.is_closed or client.is_busy:
@@ -155,9 +164,22 @@ class ExchangeLink:
             yield from self._declare_all(client)
 
     def _declare_all(self, client: AmqpClient) -> Script:
+        if self._is_drain:
+            yield from self._unbind_buffer()
+            return
         yield from self._declare_exchange()
         yield from self._declare_buffer()
         yield from self._copy_bindings(client, has_lock=(yield from self._try_lock()))
+
+    def _unbind_buffer(self) -> Script:
+        """A link that takes the buffer over meanwhile lacks the lock and fills both exchanges, so one stays."""
+        self._renewed_ms = self._now_ms()
+        yield from self._declare_buffer()
+        if (yield from self._try_lock()):
+            for suffix in (_MAIN_SUFFIX, _SPARE_SUFFIX):
+                if self._stop_reason is None:
+                    yield ExchangeDelete(exchange=self._buffer_queue + suffix)
+            yield QueueDelete(queue=self._buffer_queue + _LOCK_SUFFIX)
 
     def _try_lock(self) -> Generator[Method, Any, bool]:
         try:
@@ -203,7 +225,7 @@ class ExchangeLink:
 
     def _declare_exchange(self) -> Script:
         name = self._federated.upstream_name
-        own = self._metadata.topology.exchange(self._federated.vhost, self._federated.name)
+        own = self._own_exchange()
         declare = None
         if own is not None:
             declare = ExchangeDeclare(

@@ -56,23 +56,33 @@ class Bridge:
         local.pair(remote)
         remote.pair(local)
         self._sessions = (local, remote)
-        # A direction without rules still acknowledges what its former rules have left.
+        # A direction without rules still forwards what its former rules have left.
         self._links = (
-            self._make_link(local, remote, settings.outward, "out"),
-            self._make_link(remote, local, settings.inward, "in"),
+            self._make_link(local, remote, settings.outward, settings.former_outward, "out"),
+            self._make_link(remote, local, settings.inward, settings.former_inward, "in"),
         )
         self._stop_reason: StopReason | None = None
         self._last_reachable_ms = context.now_ms()
         self._unreachable_for_ms = 0  # for how long a source has been out of reach
 
     def _make_link(
-        self, source: Session, destination: Session, rules: Sequence[Rule], direction: str
+        self,
+        source: Session,
+        destination: Session,
+        rules: Sequence[Rule],
+        former: Sequence[Rule],
+        direction: str,
     ) -> Link:
         local, remote = self._settings.local, self._settings.remote
         way = f"{local.connect.client_id} {direction}" if remote.connect.version == V5 else ""
         options = LinkOptions(
             TopicMapper(
-                rules, source.subscriptions, self._notices, drops_refused=remote.drops_refused, way=way
+                rules,
+                source.subscriptions,
+                self._notices,
+                former_rules=former,
+                drops_refused=remote.drops_refused,
+                way=way,
             )
         )
         return Link(self._context, source.source.open, destination.destination.open, options)

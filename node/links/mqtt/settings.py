@@ -36,10 +36,15 @@ _TOPIC_KEYS: Final = ("filter", "direction", "qos", "local-prefix", "remote-pref
 
 @dataclass(slots=True, frozen=True)
 class BridgeSettings:
+    """It subscribes to none of its former rules. They forward the messages that waited when they were removed."""
+
     local: SessionOptions
     remote: SessionOptions
     inward: Sequence[Rule]
     outward: Sequence[Rule]
+    sends_retained: bool
+    former_inward: Sequence[Rule] = ()
+    former_outward: Sequence[Rule] = ()
 
     @property
     def uris(self) -> Sequence[Uri]:
@@ -54,6 +59,15 @@ class BridgeSettings:
             for each, word in ((self.local, BRIDGE_ID_PREFIX), (self.remote, "warren"))
         ]
         return replace(self, local=local, remote=remote)
+
+    def with_former_rules(self, *, inward: Sequence[Rule], outward: Sequence[Rule]) -> "BridgeSettings":
+        local, remote = [
+            replace(each, limits=replace(each.limits, qos_max=max(each.limits.qos_max, _highest_qos(rules))))
+            for each, rules in ((self.local, inward), (self.remote, outward))
+        ]
+        if outward:
+            remote = replace(remote, limits=replace(remote.limits, retains=self.sends_retained))
+        return replace(self, local=local, remote=remote, former_inward=inward, former_outward=outward)
 
     def would_echo(self, outward: Rule) -> bool:
         """Whether the bridge also subscribes to topics that this rule publishes."""
@@ -73,15 +87,16 @@ def parse_bridge(vhost: str, value: Any) -> BridgeSettings:
         LOCAL_RECONNECT_MS,
         drops_refused,
     )
+    sends_retained = values.flag("outgoing-retain", default=True)
     limits = Limits(
         connect.receive_max,
         values.number("max-packet-size", PACKET_BYTES_MAX, least=16, most=PACKET_BYTES_MAX),
         _highest_qos(outward),
-        values.flag("outgoing-retain", default=True) and bool(outward),
+        sends_retained and bool(outward),
     )
     filters = {each.source_filter: each.qos for each in inward}
     remote = SessionOptions(uris, connect, limits, filters, values.reconnect_ms(), drops_refused)
-    settings = BridgeSettings(local, remote, inward, outward)
+    settings = BridgeSettings(local, remote, inward, outward, sends_retained)
     if connect.version != V5 and not connect.is_private and any(map(settings.would_echo, outward)):
         raise ValueError(
             "in 3.1.1 without try-private, a remote topic that goes both ways would echo: use different topics"

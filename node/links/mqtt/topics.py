@@ -48,25 +48,38 @@ class TopicMapper:
     """The `Rewrite` of one direction. The first rule that matches gives the name, and the highest gives the QoS.
 
     Args:
+        former_rules: for the messages that match no other.
         way: tells this bridge and direction from all others. "": its version of MQTT cannot record hops.
     """
 
     def __init__(
-        self, rules: Sequence[Rule], source: Subscriptions, notices: Notices, *, drops_refused: bool, way: str
+        self,
+        rules: Sequence[Rule],
+        source: Subscriptions,
+        notices: Notices,
+        *,
+        former_rules: Sequence[Rule],
+        drops_refused: bool,
+        way: str,
     ) -> None:
         self._way = way
         self._subscriptions = source
         self._drops_refused = drops_refused
-        self._rules = rules
+        self._rules = [*rules, *former_rules]
         self._notices = notices
         self._rule_index_trie: FilterTrie[int, int] = FilterTrie()
         for position, rule in enumerate(rules):
             self._rule_index_trie.add(rule.source_filter, 0, position)
+        self._former_index_trie: FilterTrie[int, int] = FilterTrie()
+        for position, rule in enumerate(former_rules, len(rules)):
+            self._former_index_trie.add(rule.source_filter, 0, position)
 
     def __call__(self, message: Message) -> bool:
         assert isinstance(message, MqttMessage)
         old = message.head.topic
         positions = [matched[0] for matched in self._rule_index_trie.matching(old)]
+        if not (positions or self._subscriptions.covers(old)):
+            positions = [matched[0] for matched in self._former_index_trie.matching(old)]
         if not positions:
             if not self._subscriptions.covers(old):
                 self._notices.drop(message, "the bridge no longer has a filter for it")

@@ -1,15 +1,11 @@
-"""Builds the link of a shovel: its ends, what they declare, and RabbitMQ's headers.
-
-A source exchange is tapped by a durable queue, so nothing is lost while the shovel is paused or changes its owner. Its
-name must match `SHOVEL_QUEUE_NAME`, so that its messages get no new stamp.
-"""
+"""Builds the link of a shovel: its ends, what they declare, and RabbitMQ's headers."""
 
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from node.broker.metadata.machine import MetadataMachine
-from node.links.amqp.client import AmqpClient, Script
 from node.links.amqp.declarations import Setup, declare_nothing, ensure_queue
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import SourceOptions
@@ -25,13 +21,13 @@ from node.links.interfaces import LinkContext
 from node.links.link import Link, LinkOptions
 from node.links.rabbitmq.whole_source import LosslessSource
 from node.links.shovel.settings import AMQP10, QUEUE_LENGTH, ShovelEnd, ShovelSettings, parse_shovel
-from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
+from node.links.shovel.tap import Tap, memo_for_change, places_of, tap_from, tap_of
+from node.links.spec import Buffer, LinkKind, LinkParameter, LinkSpec, LinkStart
 from node.links.stall import StallRecord
 from node.message.content_header import DEDUP_ID_HEADER
 from node.message.field_types import Long, Table
 from node.message.identity import record_original_address, stamp_dead_letter
 from node.message.properties import AMQP10_ORIGINAL_HEADER, decode_header, encode_header
-from node.protocols.amqp091.wire import methods
 from node.protocols.amqp10.session.addresses import parse_target
 from node.protocols.amqp10.wire.errors import Amqp10Error
 
@@ -39,34 +35,52 @@ Shovel = LinkParameter[ShovelSettings]
 _Route = tuple[str | None, str | None]
 """An exchange and a routing key. None: each message keeps its own."""
 
-NAME_IN_QUEUE_CHARS_MAX: Final = 50
-"""Of the shovel's name, in that of its queue."""
 _AMQP10_HEADER_PROPERTIES: Final = frozenset(("delivery_mode", "priority", "expiration"))
 """The properties that a consumer of AMQP 1.0 gets from the record, even if that has an original."""
 
 
 def _specs(_metadata: MetadataMachine, shovel: Shovel) -> Iterator[LinkSpec]:
+    yield _spec(shovel, tap_of(shovel))
+
+
+def _drain(_metadata: MetadataMachine, shovel: Shovel, origin: dict[str, Any]) -> LinkSpec:
+    """It has the former source, and the present destination."""
+    former = parse_shovel(shovel.vhost, origin["value"])
+    settings = replace(
+        shovel.settings,
+        source=former.source,
+        consumer_arguments=former.consumer_arguments,
+        delete_after=None,
+        lifetime_ms=None,
+    )
+    return _spec(replace(shovel, settings=settings), tap_from(origin, former.source.queue_arguments, None))
+
+
+def _spec(shovel: Shovel, tap: Tap | None) -> LinkSpec:
     settings = shovel.settings
     source, destination = settings.source, settings.destination
     protocols = {"src-protocol": source.protocol, "dest-protocol": destination.protocol}
-    yield LinkSpec(
+    buffers = []
+    if tap is not None:
+        origin = None if tap.binding is None else {"value": settings.given, **tap.memo()}
+        buffers.append(Buffer(source.uris[0], tap.queue, origin))
+    return LinkSpec(
         type="shovel",
         name=shovel.name,
         key=shovel.key,
         title=f"Shovel {shovel.name}",
-        settings=settings,
+        settings=(settings, tap),
         # With the key, since shovels that share a queue leave nothing there that another one uses.
-        places=frozenset(
-            [(uri.host, uri.vhost or "/", _source_queue(shovel), shovel.key) for uri in source.uris]
-        ),
+        places=frozenset([(*place, _source_queue(source, tap), shovel.key) for place in places_of(source)]),
         source=_describe_end(source),
         destination=_describe_end(destination),
-        build=partial(_build, shovel),
+        build=partial(_build, shovel, tap),
         details={key.replace("-", "_"): value for key, value in (_ends(settings) | protocols).items()},
+        buffers=tuple(buffers),
     )
 
 
-def _build(shovel: Shovel, start: LinkStart) -> Link:
+def _build(shovel: Shovel, tap: Tap | None, start: LinkStart) -> Link:
     settings, context, checkpointer = shovel.settings, start.context, Checkpointer(start)
     count_max = start.progress.remaining
     if count_max is None and isinstance(settings.delete_after, int):
@@ -80,28 +94,30 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         reconnect_ms=settings.reconnect_ms,
         count_max=count_max,
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,
+        ends_when_empty=tap is not None and tap.binding is None,
         countdown=countdown,
         lifetime_ms=settings.lifetime_ms,
         complete_status=checkpointer.complete,
         stalls=StallRecord(start),
     )
-    return Link(context, _source(shovel, start, checkpointer), _destination(settings, start), options)
+    return Link(context, _source(settings, tap, start, checkpointer), _destination(settings, start), options)
 
 
-def _source(shovel: Shovel, start: LinkStart, checkpointer: Checkpointer) -> OpenSource:
-    settings, end, queue = shovel.settings, shovel.settings.source, _source_queue(shovel)
-    is_tap = end.exchange is not None
-    setup = partial(_declare_bound_queue, end, queue) if is_tap else _declaration(end)
+def _source(
+    settings: ShovelSettings, tap: Tap | None, start: LinkStart, checkpointer: Checkpointer
+) -> OpenSource:
+    end = settings.source
+    setup = _declaration(end) if tap is None else tap.set_up
     options = SourceOptions(
         end.uris,
-        queue,
+        _source_queue(end, tap),
         setup=declare_nothing if start.is_cleanup else setup,
-        cleanup=partial(_delete_bound_queue, queue) if is_tap else declare_nothing,
+        cleanup=declare_nothing if tap is None else tap.clean_up,
         prefetch=settings.prefetch,
         consumer_tag=settings.consumer_tag or "shovel",
         arguments=settings.consumer_arguments,
         checkpointer=checkpointer,
-        may_poll=not (is_tap or settings.consumer_arguments or end.speaks_amqp10),
+        may_poll=not (tap or settings.consumer_arguments or end.speaks_amqp10),
         keeps_offsets=settings.is_verbatim,
     )
     open_queue = partial(LosslessSource, start.context, options, is_amqp10_stream=end.speaks_amqp10)
@@ -135,27 +151,16 @@ def _terminus(end: ShovelEnd, start: LinkStart) -> Terminus:
     return Terminus(end.uris, end.address or "", not (end.is_predeclared or start.is_cleanup), end.capability)
 
 
-def _source_queue(shovel: Shovel) -> str:
-    end = shovel.settings.source
+def _source_queue(end: ShovelEnd, tap: Tap | None) -> str:
     if end.speaks_amqp10 and end.address:
         return queue_of_address(end.address) or end.address
-    name = "".join(filter(str.isprintable, shovel.name[:NAME_IN_QUEUE_CHARS_MAX]))
-    return end.queue or f"shovel.{name}.{shovel.key_for(end.exchange or '', end.exchange_key or ''):016x}"
+    return (end.queue or "") if tap is None else tap.queue
 
 
 def _declaration(end: ShovelEnd) -> Setup:
     if (queue := end.queue) is None or end.is_predeclared:
         return declare_nothing
     return lambda _client: ensure_queue(queue, end.queue_arguments)
-
-
-def _declare_bound_queue(end: ShovelEnd, queue: str, _client: AmqpClient) -> Script:
-    yield from ensure_queue(queue, end.queue_arguments)
-    yield methods.QueueBind(queue=queue, exchange=end.exchange or "", routing_key=end.exchange_key or "")
-
-
-def _delete_bound_queue(queue: str, _client: AmqpClient) -> Script:
-    yield methods.QueueDelete(queue=queue)
 
 
 def _rewrite_of(shovel: Shovel, context: LinkContext) -> Rewrite | None:
@@ -261,4 +266,6 @@ def _address_fields(end: ShovelEnd) -> dict[str, str]:
     return {key: name for key, name in names.items() if name is not None}
 
 
-SHOVEL: Final = LinkKind("shovel", "shovel", parse_shovel, _specs)
+SHOVEL: Final = LinkKind(
+    "shovel", "shovel", parse_shovel, _specs, memo_for_change=memo_for_change, drain=_drain
+)

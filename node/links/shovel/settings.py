@@ -1,6 +1,6 @@
 """Reads and validates the parameter of a shovel."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from node.broker.argument_tables import check_fits_frame
@@ -84,6 +84,7 @@ class ShovelSettings:
         delete_after: a number, `QUEUE_LENGTH`, or None for never.
         lifetime_ms: it deletes itself when it has run for so long. None: never.
         properties: they replace those of each message.
+        given: as written.
     """
 
     source: ShovelEnd
@@ -99,6 +100,7 @@ class ShovelSettings:
     properties: dict[str, Any]
     is_verbatim: bool
     is_mandatory: bool
+    given: dict[str, Any] = field(repr=False, compare=False)
 
     @property
     def uris(self) -> tuple[Uri, ...]:
@@ -132,6 +134,7 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
         properties=_properties(values),
         is_verbatim=values.flag("dest-verbatim"),
         is_mandatory=values.flag("dest-mandatory", default=True),
+        given=values.given,
     )
     if not (settings.source.queue or settings.source.exchange or settings.source.address):
         raise ValueError("src-queue or src-exchange is required")

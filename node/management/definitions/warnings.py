@@ -161,7 +161,7 @@ def _quorum_defaults_warning(vhost: str, count: int, *, are_nacks_free: bool) ->
 def _lost_upstreams(step: ImportStep) -> Iterator[Consequence]:
     old, new = [_upstreams(each["value"]) for each in (step.before or step.entity, step.entity)]
     if lost := sorted(old - new):
-        text = federation_end_text(lost, has_buffer=True)
+        text = federation_end_text(lost)
         yield Consequence(
             "upstream set", step.entity["vhost"], step.entity["name"], Effect.ENDS_FEDERATION, text
         )

@@ -182,9 +182,12 @@ def test_a_late_unbind_spares_the_copy_of_a_later_connection(net, pair):
 
 def test_a_link_that_exists_again_outlives_a_late_request_of_its_clean_up(net, pair):
     up, down = pair
-    for steps in range(4):
+    for steps in range(24):
         down.clear_policy()
-        net.tick()
+        ended = net.wire_to("a")
+        while all(wire is ended or wire.uri.host != "a" for wire in net.wires):
+            net.settle()
+            net.tick()
         for _ in range(steps):
             net.step()
         late = _lose_owner(net, down)
@@ -315,7 +318,7 @@ def test_a_policy_for_everything_spares_what_links_declare_and_leaves_nothing(ne
     assert [row["state"] for row in a.links()] == ["running"] * len(["x", "got", *range(5)])
     a.clear_policy()
     b.change(changes.clear_parameter(0, "/", "federation-upstream", "up"))
-    net.wait(3)
+    net.wait(10)
     assert a.left_by_links() == b.left_by_links() == a.links() == net.wires == []
 
 
@@ -324,10 +327,10 @@ def test_clean_up_waits_for_an_upstream_that_is_down(net, pair):
     net.take_down(up)
     down.clear_policy()
     net.wait(3)
-    assert down.links() == []
+    assert "delete the link's former sources" in down.link()["reason"]
     up.broker.is_down = False
     net.wait(15)
-    assert up.left_by_links() == []
+    assert up.left_by_links() == down.links() == []
 
 
 def test_the_buffer_survives_changes_and_if_asked_its_policy(net, pair):

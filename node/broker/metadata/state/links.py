@@ -14,7 +14,7 @@ from typing import Any, Final
 from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
 from node.broker.metadata.policies.parameter import ParameterKey
-from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord
+from node.broker.metadata.records import NOTE_PREFIX, LinkAction, LinkProgress, LinkRecord
 from node.broker.metadata.rows import RowKind, link_record
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
@@ -35,6 +35,8 @@ class _Entry:
 
 
 class Links(MetadataPart):
+    """`note_change_count` tells when to read the `notes` again. It is not replicated."""
+
     ROW_KINDS = (RowKind.LINK, RowKind.LINK_PROGRESS)
 
     def __init__(self, context: MetadataContext, parameters: Parameters, accounts: Accounts) -> None:
@@ -42,6 +44,7 @@ class Links(MetadataPart):
         self._parameters = parameters
         self._accounts = accounts
         self._entries: dict[ParameterKey, _Entry] = {}
+        self.note_change_count = 0
         parameters.on_replaced.append(self._drop)
 
     def __len__(self) -> int:
@@ -54,6 +57,10 @@ class Links(MetadataPart):
     def progress(self, names: ParameterKey, link: str) -> LinkProgress:
         entry = self._entries.get(names)
         return entry.progress[link][1] if entry is not None and link in entry.progress else LinkProgress()
+
+    def notes(self, names: ParameterKey) -> dict[str, str]:
+        rows = self._entries[names].progress if names in self._entries else {}
+        return {name: row.checkpoint for name, (_, row) in rows.items() if name.startswith(NOTE_PREFIX)}
 
     # -- for the machine
 
@@ -161,6 +168,7 @@ class Links(MetadataPart):
 
     def _put_progress(self, entry: _Entry, link: str, uid: int, *values: Any) -> None:
         forwarded, possible_duplicates, dropped, left, checkpoint = values
+        self.note_change_count += link.startswith(NOTE_PREFIX)
         entry.progress[link] = (
             uid,
             LinkProgress(
@@ -170,6 +178,7 @@ class Links(MetadataPart):
         self._context.rows.put(RowKind.LINK_PROGRESS, uid, (*entry.record[:3], link, *values))
 
     def _drop_progress(self, entry: _Entry, link: str) -> None:
+        self.note_change_count += link.startswith(NOTE_PREFIX)
         self._context.rows.drop(RowKind.LINK_PROGRESS, entry.progress.pop(link)[0])
 
     def _drop(self, names: ParameterKey) -> None:

@@ -48,6 +48,19 @@ class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", wri
         await _apply_to_path(request, LinkAction.RESTART)
 
 
+class FormerSources(
+    Resource, path="links/{vhost}/{component}/{name}/former-sources", write_tag=Tag.POLICYMAKER
+):
+    """The buffers that a parameter's links no longer use. They are deleted when their messages have arrived."""
+
+    async def delete(self, request: ApiRequest) -> None:
+        """Give them up, with their messages."""
+        vhost, component, name = names = request.vhost, request["component"], request["name"]
+        await request.node.changes.catch_up()
+        command = errors.found_or_404(LinkChanges(request.view, request.caller).forget_former_sources(names))
+        await request.change(f"{component} {name!r} in vhost {vhost!r}: former sources deleted", command)
+
+
 async def _apply_to_path(request: ApiRequest, action: LinkAction) -> None:
     await apply_link_action(request, request.vhost, request["component"], request["name"], action)
 

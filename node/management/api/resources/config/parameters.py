@@ -11,6 +11,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.version import Capability
+from node.links.kinds import KINDS
 from node.links.quantities import normalize_parameter
 from node.links.spec import Unsupported
 from node.management.api import errors
@@ -144,6 +145,8 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
     value = normalize_parameter(component, request.body(ParameterBody).value)
     name = request["name"]
     names, links = (vhost, component, name), LinkChanges(request.view, request.caller)
+    if component in KINDS:
+        await request.node.changes.catch_up()  # the new value takes over from the latest one
     try:
         links.check(names, value)
         command = links.set(names, value)
