@@ -44,7 +44,13 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
     }
     source: dict[str, Any] = {
         name: definitions[name]
-        for name in ("product_name", "product_version", "rabbit_version", "rabbitmq_version")
+        for name in (
+            "product_name",
+            "product_version",
+            "rabbit_version",
+            "rabbitmq_version",
+            "original_vhost_name",
+        )
         if name in definitions
     }
     part_bytes = part_values = 0

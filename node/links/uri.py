@@ -56,6 +56,16 @@ class Uri:
         return f"{self.scheme}://{host}{port}{path}"
 
 
+def with_vhost(text: str, vhost: str) -> str:
+    """A valid URI as it was written, but for its vhost. The option by which AMQP 1.0 names one is removed."""
+    start, _, query = text.strip().partition("?")
+    scheme, _, rest = start.partition("://")
+    options = [each for each in query.split("&") if each and not unquote(each).startswith("hostname=vhost:")]
+    path = quote(vhost, safe="", errors="surrogateescape")
+    moved = f"{scheme}://{rest.partition('/')[0]}/{path}"
+    return f"{moved}?{'&'.join(options)}" if options else moved
+
+
 def parse_uri(text: str, protocol: str = "amqp") -> Uri:
     """Raises ValueError, whose text quotes nothing: any part of a malformed URI may be its password."""
     if len(text) > URI_SIZE_MAX:

@@ -39,6 +39,7 @@ class Effect(StrEnum):
     ENDS_FEDERATION = "ends_federation"
     ENDS_LIMIT = "ends_limit"
     ADMITS_DUPLICATES = "admits_duplicates"
+    PAUSES_LINK = "pauses_link"
     NO_EFFECT = "no_effect"
     UNLIKE_RABBITMQ = "unlike_rabbitmq"
 

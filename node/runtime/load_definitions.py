@@ -8,7 +8,6 @@ import asyncio
 import hashlib
 import logging
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -120,7 +119,7 @@ async def load(
             if (plan := await _plan(core, administration, file)) is not None:
                 version = await plan.version()  # so the file is not planned again and again during an upgrade
                 await administration.require(version)
-                await _import(administration, file, plan)
+                await _import(core, administration, file, plan)
         except PreconditionFailed:
             awaited = "all nodes to be up, and to run this release"
         except UnansweredError:
@@ -162,10 +161,12 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
         return None
 
 
-async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
+async def _import(
+    core: NodeCore, administration: Administration, file: DefinitionsFile, plan: ImportPlan
+) -> None:
     caller = Caller(INTERNAL_USER, ())
     text = f"definitions: {len(plan.steps)} objects of {file.path}"
-    await run_import(plan, partial(administration.commit_imports, caller, text))
+    await run_import(plan, administration, core.metadata, caller, text=text)
     await administration.change(
         caller,
         "definitions: imported",

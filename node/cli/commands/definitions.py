@@ -14,7 +14,7 @@ from node.cli.command_words import WordGuard
 from node.cli.effects import describe_effects
 from node.cli.http_client import RequestError
 from node.cli.output import format_cell, print_line, print_note, show_json, table
-from node.cli.split_definitions import SECTION_ORDER, split_definitions
+from node.cli.split_definitions import SECTION_ORDER, USER_SECTIONS, split_definitions
 from node.config.textfile import TextError
 from node.management.definitions.files import parse_definitions
 from node.storage import fsync
@@ -44,6 +44,12 @@ def add_definitions(commands: Commands) -> None:
             command.add_argument(
                 "--dry-run", action="store_true", help="show what would change, and change nothing"
             )
+            command.add_argument(
+                "--no-users", action="store_true", help="leave out users and their permissions"
+            )
+            command.add_argument(
+                "--pause-links", action="store_true", help="pause the links that it adds or changes"
+            )
             add_json(command)
         else:
             WordGuard("file").add_to(command)
@@ -68,6 +74,8 @@ def _export(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _import(api: ApiClient, options: argparse.Namespace) -> None:
     definitions = _read(options.file)
+    if options.no_users:
+        definitions = {name: part for name, part in definitions.items() if name not in USER_SECTIONS}
     api.timeout_s = TIMEOUT_S
     if options.dry_run:
         _show_plan(api, options, definitions)
@@ -75,8 +83,12 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     left_out: list[dict[str, Any]] = []
     overview = api.get("overview")
     is_warren = overview.get("product_name") == "Warren"
+    if options.pause_links and not is_warren:
+        raise RequestError("only Warren can pause links, and this node is RabbitMQ: leave out --pause-links")
     needs_plan = is_warren and overview["product_version"].startswith(("0.", "1.0."))
     query = {"remarks": "true"} if is_warren and not needs_plan else {}
+    if options.pause_links:
+        query["links"] = "paused"
     for part in split_definitions(definitions):
         # Nodes up to 1.0 have all remarks only in a dry run. It goes first, because the import may change the password
         # of the caller.

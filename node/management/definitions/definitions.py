@@ -15,10 +15,17 @@ from node.management.definitions.accounts import (
     UserSection,
     VhostSection,
 )
+from node.management.definitions.copies import VhostCopy
 from node.management.definitions.export_notes import ignored_by_rabbitmq, refused_by_rabbitmq
-from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
+from node.management.definitions.files import (
+    BEFORE_1_1_FIELD,
+    ONLINE_ARGUMENTS_FIELD,
+    ORIGINAL_VHOST_FIELD,
+    PAUSED_FIELD,
+)
 from node.management.definitions.narrowing import PolicyNarrower
 from node.management.definitions.passwords import WARREN_HASH_FIELD, with_hashes
+from node.management.definitions.paused_queues import find_paused_queues
 from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import (
     LIMITS_COMPONENT,
@@ -60,11 +67,15 @@ class Definitions:
         self._view = view
         check_exchange = partial(check_imported_topic_exchange, view)
         self._sections = make_sections(
-            check_exchange, place, LinkChanges(view, caller), pauses_links=pauses_links
+            check_exchange,
+            place,
+            LinkChanges(view, caller),
+            pauses_links=pauses_links,
+            may_rename=caller is None,
         )
 
-    async def export(self, vhost: str | None = None) -> dict[str, Any]:
-        """The definitions, in a form that RabbitMQ imports too. With `vhost`, only that one, and without its name.
+    async def export(self, stats: ClusterStats, vhost: str | None = None) -> dict[str, Any]:
+        """The definitions, in a form that RabbitMQ imports too. With `vhost`, only that one, whose entities lack it.
 
         A list is an iterator, because it can be long. It yields None for each entity that is filtered out.
         """
@@ -72,10 +83,13 @@ class Definitions:
         exported: dict[str, Any] = {"rabbit_version": version, "rabbitmq_version": version}
         if vhost is None:
             exported |= {"product_name": PRODUCT, "product_version": node.__version__}
+        else:
+            exported[ORIGINAL_VHOST_FIELD] = vhost
+        paused_queues, notes = await find_paused_queues(stats, vhost)
         for section in self._sections:
             if vhost is None or section.is_in_vhost:
-                exported[section.name] = self._entities(section, vhost)
-        notes = await map_cooperatively(str, refused_by_rabbitmq(self._view.metadata, vhost))
+                exported[section.name] = self._entities(section, vhost, paused_queues)
+        notes += await map_cooperatively(str, refused_by_rabbitmq(self._view.metadata, vhost))
         notes += await ignored_by_rabbitmq(self._view.metadata, vhost)
         if vhost is None:
             users = exported[UserSection.name] = await map_cooperatively(
@@ -88,11 +102,23 @@ class Definitions:
                 notes.append(f"{FOREIGN_HASHES_TEXT} {', '.join(unportable)}")
         return exported | {"notes": notes} if notes else exported
 
-    def _entities(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
+    def _entities(
+        self, section: Section, vhost: str | None, paused_queues: Collection[tuple[str, str]]
+    ) -> Iterator[Entity | None]:
         for entity in section.exported(self._view.metadata, vhost):
+            if entity is not None and self._is_paused(section, entity, paused_queues):
+                entity[PAUSED_FIELD] = True
             if entity is not None and vhost is not None:
                 del entity["vhost"]
             yield entity and section.to_json(entity)
+
+    def _is_paused(
+        self, section: Section, entity: Entity, paused_queues: Collection[tuple[str, str]]
+    ) -> bool:
+        if isinstance(section, ParameterSection):
+            record = self._view.metadata.links.get(entity["vhost"], entity["component"], entity["name"])
+            return record is not None and record.is_paused
+        return isinstance(section, QueueSection) and (entity["vhost"], entity["name"]) in paused_queues
 
     async def plan(
         self,
@@ -119,9 +145,14 @@ class Definitions:
             }
         await keep_rules_of_source(metadata, definitions, vhost)
         narrowings = await narrow_policies_of_rabbitmq(definitions, vhost)
+        copy = None if vhost is None else VhostCopy(metadata, definitions, vhost)
+        if copy is not None:
+            await copy.adapt()
         plan = await make_plan(metadata, self._sections, definitions, vhost)
         plan.outcome = await outcome_of_import(self._view, stats, plan, definitions)
         plan.outcome.warnings[:0] = narrowings
+        if copy is not None:
+            await copy.explain(plan)
         return plan
 
 
@@ -131,6 +162,7 @@ def make_sections(
     links: LinkChanges,
     *,
     pauses_links: bool,
+    may_rename: bool,
 ) -> list[Section]:
     """In dependency order.
 
@@ -147,7 +179,7 @@ def make_sections(
         QueueSection(place),
         BindingSection(),
         ParameterSection(links, pauses_links=pauses_links),
-        GlobalParameterSection(),
+        GlobalParameterSection(may_rename=may_rename),
     ]
 
 

@@ -2,7 +2,7 @@
 
 Types matter: a binding is identified by the bytes of its arguments, and a headers exchange compares binary values. So
 a table that JSON would change is written twice: as JSON for people and for RabbitMQ, and as its AMQP encoding in
-base64. An import takes the second one.
+base64. An import takes each value from the second one, unless somebody has edited it in the first.
 """
 
 import math
@@ -42,12 +42,27 @@ def read_table(raw: Entity, key: str, normalize: Callable[[Entity], Entity] = di
     if name not in raw:
         return {key: normalize(plain)}
     try:
-        fields = write_table(key, decode_table(b64decode(get_string(raw, name), validate=True)))
+        exact = decode_table(b64decode(get_string(raw, name), validate=True))
+        fields = write_table(key, exact)
     except (ValueError, AmqpError):
         raise InvalidDefinitions(f"{name} is not a base64 field table in {describe(raw)}") from None
-    if canonical_json(fields[key]) != canonical_json(plain):
-        raise InvalidDefinitions(f"{key} differs from {name}, so remove {name} in {describe(raw)}")
-    return fields
+    if canonical_json(fields[key]) == canonical_json(plain):
+        return fields
+    edited = normalize(plain)
+    try:
+        return write_table(key, _with_exact_values(edited, plain, exact))
+    except (ValueError, AmqpError):  # no table can hold it, which the plan will say
+        return {key: edited}
+
+
+def _with_exact_values(edited: Entity, plain: Entity, exact: Arguments) -> Entity:
+    """`edited`, with the exact type of each value that is in `plain` as it was exported."""
+    kept = {
+        name: value
+        for name, value in exact.items()
+        if name in edited and name in plain and canonical_json(_as_json(value)) == canonical_json(plain[name])
+    }
+    return edited | kept
 
 
 def exact_table(entity: Entity, key: str) -> Arguments:

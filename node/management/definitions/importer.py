@@ -1,25 +1,34 @@
 """Applies an import plan to the cluster."""
 
 import logging
-from collections.abc import Awaitable, Callable, Iterator
 
-from node.errors import AmqpError
-from node.management.administration import ImportCommand
-from node.management.definitions.plan import ImportPlan, ImportStep, Remark
-from node.system.cooperative import drain, map_cooperatively, yield_if_due
-
-ChangeAll = Callable[
-    [Iterator[ImportCommand[ImportStep]], int], Awaitable[list[tuple[ImportStep, AmqpError]]]
-]
-"""See `Administration.commit_imports`."""
+from node.broker.metadata.machine import MetadataMachine
+from node.management.administration import Administration
+from node.management.definitions.files import PAUSED_FIELD
+from node.management.definitions.paused_queues import pause_queues
+from node.management.definitions.plan import ImportPlan, Remark
+from node.management.definitions.topology import QueueSection
+from node.management.interfaces import Caller
+from node.system.cooperative import drain, filter_cooperatively, map_cooperatively, yield_if_due
 
 logger = logging.getLogger(__name__)
 
 
-async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | None = None) -> list[Remark]:
+async def run_import(
+    plan: ImportPlan,
+    administration: Administration,
+    metadata: MetadataMachine,
+    caller: Caller,
+    *,
+    text: str,
+    is_growth: bool = False,
+    logged_max: int | None = None,
+) -> list[Remark]:
     """Apply the plan, which loses its steps, and log its remarks. Returns the steps that the cluster rejected.
 
-    `logged_max` bounds the lines of each kind. None: all, for an import without an HTTP response.
+    Args:
+        text: for the audit log. Like `is_growth`, see `Administration.commit_imports`.
+        logged_max: bounds the lines of each kind. None: all, for an import without an HTTP response.
     """
     await _log(plan.left_out, "left out", logged_max)
     await _log(plan.no_effect, "no effect", logged_max)
@@ -35,12 +44,18 @@ async def run_import(plan: ImportPlan, change_all: ChangeAll, logged_max: int | 
     )
     await _log(warnings, "warning", logged_max)
     count = sum(await map_cooperatively(lambda step: len(step.commands), plan.steps))
+    paused = await filter_cooperatively(
+        lambda step: isinstance(step.section, QueueSection) and PAUSED_FIELD in step.entity, plan.steps
+    )
     changes = (
         (step, command, step.section.charge) for step in drain(plan.steps) for command in step.commands
     )
     refused = await map_cooperatively(
         lambda each: Remark.on(each[0].section, each[0].entity, each[1].text),
-        await change_all(changes, count),
+        await administration.commit_imports(caller, text, changes, count, is_growth=is_growth),
+    )
+    await pause_queues(
+        administration, metadata, caller, [(each.entity["vhost"], each.entity["name"]) for each in paused]
     )
     await _log(refused, "left out", logged_max)
     return refused

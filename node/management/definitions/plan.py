@@ -36,6 +36,10 @@ HEADER_FIELDS = frozenset(
     }
 )  # fmt: skip
 """The fields of an export that describe its source."""
+NO_VHOST_TEXT = (
+    "names no vhost: if the file is that of one virtual host, "
+    "import it with --vhost NAME, or at /api/definitions/NAME"
+)
 
 
 class ImportStep(NamedTuple):
@@ -190,6 +194,8 @@ class _Planner:
         for given in drain(raw):
             if isinstance(given, dict):
                 raw_entity = given if vhost is None else {**given, "vhost": vhost}
+                if section.is_in_vhost and raw_entity.get("vhost") is None:
+                    raise InvalidDefinitions(f"{section.title} {describe(given)} {NO_VHOST_TEXT}")
                 entity = section.parse(raw_entity)
                 for line in section.warnings(raw_entity) if self._add(section, entity) else ():
                     self.plan.no_effect.append(Remark.on(section, entity, line))

@@ -7,7 +7,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits, version_of_limits
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import version_of_definition
-from node.broker.metadata.policies.parameter import JsonText, ParameterKey
+from node.broker.metadata.policies.parameter import CLUSTER_NAME, JsonText, ParameterKey
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import Scope
 from node.broker.quantities import normalize_definition
@@ -16,12 +16,14 @@ from node.errors import PreconditionFailed
 from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.links.quantities import normalize_parameter
 from node.management.definitions.field_tables import exact_table, read_table, write_table
+from node.management.definitions.files import PAUSED_FIELD
 from node.management.definitions.section import (
     ENCODED_TABLE_KEYS,
     Entity,
     InvalidDefinitions,
     Section,
     describe,
+    get_bool,
     get_object,
     get_string,
 )
@@ -67,7 +69,7 @@ class PolicySection(Section):
 class ParameterSection(Section):
     name = "parameters"
     title = "parameter"
-    fields = frozenset({"vhost", "component", "name", "value", IS_JSON_FIELD})
+    fields = frozenset({"vhost", "component", "name", "value", IS_JSON_FIELD, PAUSED_FIELD})
     identity = ("vhost", "component", "name")
 
     def __init__(self, links: LinkChanges, *, pauses_links: bool) -> None:
@@ -91,7 +93,12 @@ class ParameterSection(Section):
             value = _parse_policy(get_object(raw, "value"))
         elif component == LIMITS_COMPONENT:
             value = normalize_limits(get_object(raw, "value"))
-        return _parameter(vhost, component, name, value)
+        return _parameter(vhost, component, name, value) | (
+            {PAUSED_FIELD: True} if get_bool(raw, PAUSED_FIELD) else {}
+        )
+
+    def is_same(self, before: Entity, entity: Entity) -> bool:
+        return super().is_same(before, {key: value for key, value in entity.items() if key != PAUSED_FIELD})
 
     def warnings(self, raw: Entity) -> Iterator[str]:
         """Every other component belongs to a plugin of RabbitMQ."""
@@ -115,7 +122,7 @@ class ParameterSection(Section):
             return [lambda request_id: changes.set_limits(request_id, Scope.VHOST, vhost, limits)]
         names = (vhost, component, name)
         if not (mistake := _validation_error(names, value)):
-            return [self._links.set(names, value, is_paused=self._pauses_links)]
+            return [self._links.set(names, value, is_paused=self._pauses_links or PAUSED_FIELD in entity)]
         if self._links.has_links(names):
             raise PreconditionFailed(f"it keeps its valid value, because {mistake}")
         return [self._links.store(names, value)]
@@ -129,11 +136,16 @@ class ParameterSection(Section):
 
 
 class GlobalParameterSection(Section):
+    """Args: may_rename: the file is the node's own. Any other may come from another cluster, with that one's name."""
+
     name = "global_parameters"
     title = "global parameter"
     fields = frozenset({"name", "value", IS_JSON_FIELD})
     identity = ("name",)
     is_in_vhost = False
+
+    def __init__(self, *, may_rename: bool) -> None:
+        self._may_rename = may_rename
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for parameter in metadata.parameters.in_vhost(""):
@@ -144,6 +156,10 @@ class GlobalParameterSection(Section):
         return {"name": get_string(raw, "name"), **_value_fields(_read_value(raw))}
 
     def commands(self, entity: Entity) -> list[Command]:
+        if entity["name"] == CLUSTER_NAME and not self._may_rename:
+            raise PreconditionFailed(
+                "an import does not rename the cluster, which PUT /api/cluster-name does"
+            )
         return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
 
 

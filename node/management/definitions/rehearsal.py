@@ -32,7 +32,9 @@ async def rehearse_import(definitions: Mapping[str, Any], *, vhosts: Set[str], u
         if isinstance(own := sections.get(name) or [], list):
             sections[name] = [*({"name": each, **fields} for each in sorted(given)), *own]
     sections["users"] = await with_hashes(metadata, sections["users"])
-    readers = make_sections(lambda *_: None, lambda *_: 0, _StoredLinks(), pauses_links=False)
+    readers = make_sections(
+        lambda *_: None, lambda *_: 0, _StoredLinks(), pauses_links=False, may_rename=True
+    )
     return await make_plan(metadata, readers, sections)
 
 

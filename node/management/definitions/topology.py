@@ -39,7 +39,7 @@ from node.broker.version import NEWEST, Behaviour, Capability
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
 from node.management.definitions.field_tables import exact_table, read_table, write_table
-from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
+from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD, PAUSED_FIELD
 from node.management.definitions.section import (
     ENCODED_TABLE_KEYS,
     Entity,
@@ -79,7 +79,7 @@ class QueueSection(Section):
 
     name = "queues"
     title = "queue"
-    fields = _DECLARED_FIELDS | {ONLINE_ARGUMENTS_FIELD, BEFORE_1_1_FIELD, "exclusive"}
+    fields = _DECLARED_FIELDS | {ONLINE_ARGUMENTS_FIELD, BEFORE_1_1_FIELD, PAUSED_FIELD, "exclusive"}
     is_updatable = False
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
@@ -120,6 +120,7 @@ class QueueSection(Section):
                 if BEFORE_1_1_FIELD in raw and get_bool(raw, BEFORE_1_1_FIELD)
                 else {}
             ),
+            **({PAUSED_FIELD: True} if get_bool(raw, PAUSED_FIELD) else {}),
         }
 
     def warnings(self, raw: Entity) -> Iterator[str]:
@@ -142,7 +143,7 @@ class QueueSection(Section):
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """RabbitMQ exports a type for every queue, also if it was declared without one."""
-        entity = {key: value for key, value in entity.items() if key != BEFORE_1_1_FIELD}
+        entity = {key: value for key, value in entity.items() if key not in (BEFORE_1_1_FIELD, PAUSED_FIELD)}
         return super().is_same(_without_default_type(before), _without_default_type(entity))
 
     def commands(self, entity: Entity) -> list[Command]:

@@ -41,7 +41,7 @@ DEFINITIONS: dict[str, Any] = {
         OPERATOR,
         {"vhost": "/", "component": "vhost-limits", "name": "limits", "value": {"max-queues": 9}},
     ],
-    "global_parameters": [{"name": "cluster_name", "value": "rabbit"}],
+    "global_parameters": [{"name": "region", "value": "north"}],
 }
 
 
@@ -87,7 +87,7 @@ def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
     assert api("POST", "definitions", wanted).status == 200
     plan = api("POST", "definitions?dry_run=true", wanted).json
     assert plan["changes"] == []
-    assert plan["left_out"] == []
+    assert [each["name"] for each in plan["left_out"]] == ["cluster_name"]
     topology = api.core.metadata
     for user, password in (
         ("anna", "old secret"),
@@ -195,7 +195,7 @@ def test_export_of_a_vhost_fits_into_another(api: ApiDriver) -> None:
     assert exported["queues"] == [{key: value for key, value in QUEUE.items() if key != "vhost"}]
     assert {"vhosts", "users", "permissions"}.isdisjoint(exported)
     assert api("POST", "definitions/v", exported).status == 200
-    assert api("GET", "definitions/v").json == exported
+    assert api("GET", "definitions/v").json == exported | {"original_vhost_name": "v"}
     assert api("POST", "definitions/none", exported).status == 404
 
 

@@ -149,13 +149,17 @@ def test_file_without_exact_types_adds_no_second_binding() -> None:
     assert stored(api) == before
 
 
-def test_edited_arguments_beside_exact_ones_are_refused() -> None:
-    api = ApiDriver()
-    api.connect().call(m.QueueDeclare(queue="q", arguments={"x-max-length": p.Long(1)}), m.QueueDeclareOk)
+def test_edited_arguments_count_and_the_others_keep_their_exact_types() -> None:
+    api, copy = ApiDriver(), ApiDriver()
+    arguments = {"x-max-length": p.Long(1), "x-expires": p.Long(9_000), "tag": b"\xff"}
+    api.connect().call(m.QueueDeclare(queue="q", arguments=arguments), m.QueueDeclareOk)
     export = api("GET", "definitions").json
-    export["queues"][0]["arguments"]["x-max-length"] = 2
-    answer = ApiDriver()("POST", "definitions", export)
-    assert (answer.status, "remove warren_arguments" in answer.json["reason"]) == (400, True)
+    export["queues"][0]["arguments"] |= {"x-max-length": 2, "x-message-ttl": "1s"}
+    del export["queues"][0]["arguments"]["x-expires"]
+    copy("POST", "definitions", export)
+    record = copy.core.metadata.topology.queue("/", "q")
+    assert record is not None
+    assert dict(record.arguments) == {"x-max-length": 2, "x-message-ttl": 1_000, "tag": b"\xff"}
 
 
 @pytest.mark.parametrize("depth", [101, 100_000])

@@ -2,6 +2,7 @@
 
 from typing import Any
 
+from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import LinkAction
 from node.broker.version import Capability
 from node.links.kinds import KINDS
@@ -58,6 +59,9 @@ class FormerSources(
         vhost, component, name = names = request.vhost, request["component"], request["name"]
         await request.node.changes.catch_up()
         command = errors.found_or_404(LinkChanges(request.view, request.caller).forget_former_sources(names))
+        await request.node.changes.record(
+            request.caller, Detail("link", "purged", vhost, name, text="its former sources")
+        )
         await request.change(f"{component} {name!r} in vhost {vhost!r}: former sources deleted", command)
 
 

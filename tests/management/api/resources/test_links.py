@@ -5,6 +5,7 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkPermissions
 from node.broker.metadata.state import links
+from node.links.notes import save_former_source
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
 from node.management.view.node import NodeView
@@ -123,6 +124,17 @@ def test_an_invalid_import_is_stored_but_replaces_no_link(api):
     api("POST", "definitions", definitions(LOCAL))
     assert "src-uri" in api("POST", "definitions", definitions({})).json["left_out"][0]["reason"]
     assert states(api) == ["starting"]
+
+
+def test_giving_up_former_sources_is_audited(api):
+    path = "links/%2F/shovel/s/former-sources"
+    api("PUT", PARAMETER, {"value": LOCAL})
+    assert api("DELETE", path).status == 404
+    origin = {"value": value_of(src_queue=None, src_exchange="x"), "queue": "buffer", "bindings": []}
+    api.core.submit(0, save_former_source(api.core.metadata.links.get(*NAMES), "s (former source 1)", origin))
+    api.alone.turn()
+    assert [api("DELETE", path).status for _ in range(2)] == [204, 404]
+    assert "its former sources" in str(api("GET", "audit").json)
 
 
 def test_the_limit_of_parameters(api, monkeypatch):

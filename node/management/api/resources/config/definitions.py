@@ -1,6 +1,5 @@
 """`/api/definitions`: export and import of the metadata, in RabbitMQ's JSON format."""
 
-from functools import partial
 from typing import Annotated, Any, Literal
 
 from pydantic import WithJsonSchema
@@ -53,7 +52,7 @@ class AllDefinitions(Resource, path="definitions", read_tag=ADMIN, write_tag=ADM
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Export them."""
-        return await Definitions(request.view, request.node.actions.place_queue).export()
+        return await Definitions(request.view, request.node.actions.place_queue).export(request.node.stats)
 
     @takes(DefinitionsBody, query=ImportParams)
     async def post(self, request: ApiRequest) -> dict[str, Any] | None:
@@ -71,7 +70,9 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", read_tag=ADMIN, w
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Export them."""
-        return await Definitions(request.view, request.node.actions.place_queue).export(request.vhost)
+        return await Definitions(request.view, request.node.actions.place_queue).export(
+            request.node.stats, request.vhost
+        )
 
     @takes(DefinitionsBody, query=ImportParams)
     async def post(self, request: ApiRequest) -> dict[str, Any] | None:
@@ -100,8 +101,12 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(
         plan,
-        partial(request.node.changes.commit_imports, request.caller, text, is_growth=is_growth),
-        LOGGED_REMARKS_MAX,
+        request.node.changes,
+        request.metadata,
+        request.caller,
+        text=text,
+        is_growth=is_growth,
+        logged_max=LOGGED_REMARKS_MAX,
     )
     if refused:
         raise await _import_error(refused, plan)
