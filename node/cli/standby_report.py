@@ -2,6 +2,7 @@
 
 from node.cli.output import Item, format_count
 from node.cli.times import format_local_time, format_span
+from node.command_line import warren_command
 
 
 def role_line(site: Item) -> str:
@@ -37,7 +38,7 @@ def problems(site: Item) -> list[str]:
         return ["no standby follows this cluster"]
     return [
         f"{each['name']} is too far behind: run `warren standby status` there, "
-        f"or `warren standby forget {each['name']}` here if it is gone for good"
+        f"or `{warren_command('standby forget', each['name'])}` here if it is gone for good"
         for each in site["standbys"]
         if each["is_too_old"]
     ]

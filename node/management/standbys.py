@@ -5,6 +5,7 @@ from typing import Any
 
 from cluster.types import Query
 from node.broker.metadata.sites import Retirement, Standby
+from node.command_line import warren_command
 from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.management.actions import NodeActions
@@ -87,7 +88,7 @@ class StandbyStatus:
             yield Finding(
                 f"the standby {ages}:",
                 "`warren standby status` there says why; "
-                f"if it is gone for good, run `warren standby forget {old[0].name}`",
+                f"if it is gone for good, run `{warren_command('standby forget', old[0].name)}`",
                 min([each.instant_ms + each.age_ms_max for each in old]),
             )
 

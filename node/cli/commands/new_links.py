@@ -1,7 +1,6 @@
 """`warren links add-shovel`, `add-upstream` and `add-bridge`. Each writes a parameter, which the node validates."""
 
 import argparse
-import shlex
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -10,6 +9,7 @@ from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import CommandHandler, Commands, add_command, add_name_value_pairs, allow_empty
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
+from node.command_line import warren_command
 from node.config.textfile import TextError, read_secret_file
 
 COMPONENT_BY_KIND: Final = {"shovel": "shovel", "upstream": "federation-upstream", "bridge": "mqtt-bridge"}
@@ -115,11 +115,9 @@ def _add_shovel(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _add_upstream(api: ApiClient, options: argparse.Namespace) -> None:
     if _put_link_parameter(api, options, "upstream", {"uri": _single_uri_or_list(options.uri)}):
-        words = [
-            f"federation-upstream={options.name}",
-            *(["--vhost", options.vhost] if options.vhost else []),
-        ]
-        command = api.same_cluster.command(f"warren policies set NAME PATTERN {shlex.join(words)}")
+        values = {"federation-upstream": options.name}
+        line = warren_command("policies set NAME PATTERN", vhost=options.vhost or "/", values=values)
+        command = api.same_cluster.command(line)
         print_note(f"a policy chooses what it federates: {command}")
 
 

@@ -2,6 +2,7 @@
 
 import heapq
 from collections.abc import Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
@@ -21,7 +22,7 @@ class _UsageKind(NamedTuple):
     """Messages that neither consuming frees, nor purging a queue."""
 
     title: str
-    verb: str
+    command: Callable[..., str]
     measure: Callable[[QueueMachine, int], int]
     unit: str = "messages"
 
@@ -41,9 +42,17 @@ def _delayed_count(machine: QueueMachine, uid: int) -> int:
 
 
 _KINDS: Final = (
-    _UsageKind("drop the acknowledged messages that queues retain", "replay --drop", _retained_acked_count),
-    _UsageKind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
-    _UsageKind("remove delayed messages", "remove --state delayed --all", _delayed_count),
+    _UsageKind(
+        "drop the acknowledged messages that queues retain",
+        partial(warren_command, "replay --drop"),
+        _retained_acked_count,
+    ),
+    _UsageKind(
+        "empty streams", partial(warren_command, "streams truncate --before-offset next"), _stream_mib, "MiB"
+    ),
+    _UsageKind(
+        "remove delayed messages", partial(warren_command, "remove --state delayed --all"), _delayed_count
+    ),
 )
 
 
@@ -71,7 +80,8 @@ class DiskAdvice:
     def _advise(self, kind: _UsageKind, queues: list[tuple[QueueMachine, int]]) -> Text:
         found = [(amount, uid) for machine, uid in queues if (amount := kind.measure(machine, uid))]
         named = [
-            _mention_command(kind.verb, record) + f" ({amount:,} {kind.unit})"
+            _mention_command(kind.command(record.name, vhost=record.vhost), record)
+            + f" ({amount:,} {kind.unit})"
             for amount, uid in heapq.nlargest(LISTED_QUEUES_MAX, found)
             if (record := self._view.metadata.topology.queue_by_uid(uid)) is not None
         ]
@@ -79,7 +89,6 @@ class DiskAdvice:
         return f"; or {kind.title}: " + join_with_commas(named) + others if named else Text()
 
 
-def _mention_command(verb: str, record: QueueRecord) -> Text:
-    line = warren_command(verb, record.name, vhost=record.vhost)
+def _mention_command(line: str, record: QueueRecord) -> Text:
     phrase = f"`{line}`" if line else f"queue {record.name!r} of vhost {record.vhost!r}"
     return mention("queue", phrase, vhost=record.vhost, name=record.name)

@@ -114,7 +114,7 @@ def policy_command(policy: Policy) -> str:
         *(["--apply-to", policy.apply_to] if policy.apply_to != "all" else []),
         *(["--operator"] if policy.is_operator else []),
     ]
-    names = policy.name, policy.pattern
+    names = policy.name, policy.pattern or ".*"  # the command refuses an empty pattern
     return warren_command(
         "policies set", *names, vhost=policy.vhost, values=policy.definition, options=options
     )

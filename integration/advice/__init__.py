@@ -1,0 +1,1 @@
+"""The commands that Warren recommends, run on clusters in use."""

@@ -1,0 +1,162 @@
+"""Advice that changes members, sites or the disk. Each test has a cluster in use of its own."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pika
+import pytest
+
+from integration.advice.in_use import ClusterInUse
+from integration.advice.operator import Operator, follows, url_of
+from integration.harness import HOST, READY_S_MAX, wait_for
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+
+SMALL_DISK = {"shards": 1, "store_size_bytes_max": "200MiB", "disk_free_bytes_min": "1MiB"}
+STANDBY = {"standby_interval_ms": 200, "standby_age_s_max": 2}
+
+
+@pytest.fixture
+def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterInUse]:
+    with ClusterInUse(tmp_path / "east", **{"nodes": 1, **getattr(request, "param", {})}) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def standby(cluster: ClusterInUse, tmp_path: Path) -> Iterator[ClusterInUse]:
+    """Its name is that of its user."""
+    cluster.node.api("PUT", "users/-west%27s", {"password": "secret", "tags": "standby"})
+    settings = STANDBY | {"standby_of": f"http://-west%27s:secret@{HOST}:{cluster.node.http}"}
+    with closing(ClusterInUse(tmp_path / "west", settings, nodes=1)) as standby:
+        standby.node.start()
+        is_following = wait_for(
+            lambda: standby.node.command("standby", "status").returncode == 0, READY_S_MAX, 0.2
+        )
+        assert is_following, standby.node.log()
+        yield standby
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("cluster", [{"nodes": 4}], indirect=True, ids=["four"])
+@follows(
+    "node/cli/commands/members.py: drain {}",
+    "node/runtime/removal.py: undrain {}",
+    "cluster/recovery/plan.py: drain {}",
+    "cluster/membership/outage.py: drain {}",
+    "cluster/membership/outage.py: recover --lost {}",
+    "node/management/alarms/members.py: replicas {}",
+    "node/management/doctor/machines.py: status",
+)
+def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
+    cluster = operator.cluster
+    first, second, third, fourth = cluster.nodes
+    operator.follow(operator.fail("drain --all-but n1 n2 n3 m4"), "drain")
+    assert wait_for(lambda: not fourth.is_running, READY_S_MAX)
+    cluster.check_flows()
+
+    fourth.start()
+    assert wait_for(lambda: "`warren undrain" in fourth.log(), READY_S_MAX)
+    operator.follow(fourth.log(), "undrain")
+    cluster.wait_ready()
+    cluster.wait_settled()
+    cluster.check_flows()
+
+    fourth.kill()
+    alarm, refusal = operator.await_alarm("nodes_down"), operator.fail("recover --lost n4")
+    assert "n4" in operator.follow(operator.doctor("nodes"), "status", succeeds=None)
+    operator.follow(alarm + refusal, "drain")
+    operator.await_end("nodes_down")
+    cluster.forget(fourth)
+    cluster.wait_settled()
+    cluster.check_flows()
+
+    assert all(cluster.wait_caught_up(group, first) for group in range(3))
+    second.kill()
+    third.kill()
+    operator.follow(operator.await_alarm("no_majority", having="n2,n3"), "recover", "--yes")
+    operator.await_end("no_majority")
+    operator.follow(operator.await_alarm("few_replicas"), "replicas")
+    operator.await_end("few_replicas")
+
+
+@pytest.mark.parametrize("cluster", [{"settings": SMALL_DISK}], indirect=True, ids=["small"])
+@follows(
+    "node/management/alarms/disk_advice.py: replay --drop {}",
+    "node/management/alarms/disk_advice.py: streams truncate --before-offset next {}",
+    "node/management/alarms/disk_advice.py: remove --state delayed --all {}",
+)
+def test_disk_alarm_frees_only_what_it_names(operator: Operator) -> None:
+    cluster, node = operator.cluster, operator.cluster.node
+    kinds = {"-kept's": {"x-retain-acked": "7D"}, "`log`": {"x-queue-type": "stream"}, "later $on": {}}
+    with cluster.channel("paris") as channel:
+        for name, arguments in kinds.items():
+            cluster.declare(name, arguments, "paris")
+            properties = pika.BasicProperties(headers={} if arguments else {"x-delay": 3_600_000})
+            for _ in range(40):
+                channel.basic_publish("", name, bytes(1 << 20), properties)
+        while channel.basic_get("-kept's", auto_ack=True)[0]:
+            pass
+    node.stop()
+    node.file.write_text(node.file.read_text().replace('"1MiB"', '"130MiB"'))
+    cluster.restart(node)
+    operator.follow(operator.await_alarm("disk", having="delayed"), "{}")
+    operator.await_end("disk")
+
+
+@pytest.mark.parametrize("cluster", [{"has_links": False}], indirect=True, ids=["no-links"])
+@follows(
+    "node/management/doctor/security.py: users add NAME --tag administrator",
+    "node/management/doctor/security.py: users delete {}",
+)
+def test_guest_is_replaced(operator: Operator) -> None:
+    printed = operator.doctor("guest")
+    operator.follow(printed, "users add", "--password secret", NAME="anna")
+    operator.variables["WARREN_URL"] = url_of(operator.cluster.node, "anna:secret")
+    operator.follow(printed, "users delete")
+    assert operator.doctor("guest") == ""
+
+
+@follows(
+    "node/management/standbys.py: standby status",
+    "node/management/standbys.py: standby forget {}",
+    "node/cli/standby_report.py: standby status",
+    "node/cli/standby_report.py: standby forget {}",
+)
+def test_lost_standby_is_forgotten(operator: Operator, standby: ClusterInUse) -> None:
+    standby.node.pause()
+    printed = operator.await_alarm("standby_behind") + operator.fail("standby status")
+    standby.node.resume()
+    operator.follow(printed, "standby status", succeeds=None, WARREN_URL=url_of(standby.node))
+    standby.node.kill()
+    operator.await_alarm("standby_behind")
+    operator.follow(printed, "standby forget")
+    operator.await_end("standby_behind")
+
+
+@follows(
+    "node/runtime/standby/api.py: standby status",
+    "node/cli/commands/standby.py: standby promote",
+    "node/management/standbys.py: standby unretire",
+    "node/cli/standby_report.py: standby unretire",
+)
+def test_switch_is_made_and_abandoned(operator: Operator, standby: ClusterInUse) -> None:
+    there = url_of(standby.node)
+    operator.follow(operator.fail("queues", WARREN_URL=there), "standby status", WARREN_URL=there)
+    operator.follow(operator.fail("standby unretire", WARREN_URL=there), "standby promote", WARREN_URL=there)
+    standby.check_flows()
+    standby.node.kill()
+    printed = operator.await_alarm("retired") + operator.fail("standby status")
+    operator.follow(printed, "standby unretire", "--yes")
+    operator.await_end("retired")
+
+
+@follows("node/runtime/standby/status.py: standby promote --force")
+def test_standby_takes_the_place_of_a_lost_primary(operator: Operator, standby: ClusterInUse) -> None:
+    operator.cluster.node.kill()
+    operator.cluster, operator.variables["WARREN_URL"] = standby, url_of(standby.node)
+    operator.follow(operator.await_alarm("standby_behind"), "standby promote")
+    operator.await_end("standby_behind")
+    for link in ("tap", "paris"):  # a forced switch pauses them
+        operator.run(f"links resume {link}")
