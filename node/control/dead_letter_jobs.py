@@ -77,5 +77,6 @@ class DeadLetterJobs:
             partial(job.machine.trace_flags_of, uid),
             admit=partial(job.admit, uid, 0, Urgency.AWAITED),  # a batch is charged while it is in flight
             cache=self._cache,
+            last_number=partial(job.machine.last_letter_number, uid),
             waiting=partial(job.machine.waiting_letters, uid),
         )

@@ -4,10 +4,16 @@ from functools import partial
 
 from node.management import queue_moves, recovery, standbys
 from node.management.api.request import ManagedNode
-from node.management.api.resources.messages.arrivals import ForwardingCounts, answer_forwarding_counts
 from node.management.api.resources.messages.bounds import QueueEnd, answer_queue_end
 from node.management.api.resources.messages.key_sample import SampleKeys, answer_sample
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
+from node.management.api.resources.messages.move_queries import (
+    ForwardingCounts,
+    MoveProgress,
+    QueueRoom,
+    answer_progress,
+    answer_room,
+)
 from node.management.api.resources.messages.moved_ids import TranslateIds, answer_translation
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
 from node.management.api.resources.messages.trace.queries import (
@@ -32,7 +38,9 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(QueueEnd, partial(answer_queue_end, view))
     queries.serve(MessageSearch, partial(answer_search, view))
     queries.serve(TranslateIds, partial(answer_translation, view))
-    queries.serve(ForwardingCounts, partial(answer_forwarding_counts, view))
+    queries.serve(ForwardingCounts, partial(answer_progress, view))
+    queries.serve(MoveProgress, partial(answer_progress, view))
+    queries.serve(QueueRoom, partial(answer_room, view))
     queries.serve(ShardKeys, partial(answer_keys, view))
     queries.serve(SampleKeys, partial(answer_sample, view))
     queries.serve(AuditPages, partial(answer_pages, view, managed.changes))

@@ -42,7 +42,7 @@ from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.dedup_ids import pack_digests
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
-from node.broker.queues.commands.publishing import enqueue_copied, lost_messages_placeholder
+from node.broker.queues.commands.publishing import Move, enqueue_copied, lost_messages_placeholder
 from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -321,6 +321,15 @@ def _waiting_letters(rng: random.Random) -> Parts:
     return rng.choice((aside, aside + retried, retried, waiting_letters.release(uid, target)))
 
 
+def _refused_move(rng: random.Random) -> Parts:
+    """Queues are offered moved messages, and one takes back some of the letters in its outbox."""
+    first, last = rng.randint(1, 40), rng.randint(1, 60)
+    options = MessageOptions(source_uid=11, source_low=first, source_seq=first, move=Move(first + 6))
+    target = commands.pack_targets([rng.choice(list(QUEUES))])
+    taken_back = commands.dead_letters_done(rng.choice((2, 4, 8)), last, [(last - 1, last, Exit.TAKEN_BACK)])
+    return commands.enqueue_with(1, target, 4, [_records(rng, 4)], options) + taken_back
+
+
 def _end_with_outbox(rng: random.Random) -> Parts:
     """A new queue is deleted with dead letters. Some of them arrive, and then it may come back, or go for good."""
     uid = rng.randrange(50_000, 60_000)
@@ -496,6 +505,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (3, _end_with_outbox),
     (5, _waiting_letters),
+    (4, _refused_move),
     (2, _move_out),
     (2, _move_in),
     (6, _change_queue),

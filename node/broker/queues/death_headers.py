@@ -1,7 +1,7 @@
 """The headers that record how a dead letter died (x-death and others), and cycle detection by them.
 
-Names and rules are those of RabbitMQ (docs/dlx). Like RabbitMQ 4, this module ignores an x-death that a client wrote,
-and reads only what a broker wrote.
+Names and rules are those of RabbitMQ (docs/dlx). As in RabbitMQ 4, a death ignores an x-death that a client wrote, and
+continues only what a broker wrote.
 """
 
 from collections.abc import Sequence
@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import Any
 
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.message.field_types import FieldValue, Long, LongstrBytes, Table, Timestamp
+from node.message.field_types import FieldValue, Long, LongstrBytes, Table, Timestamp, cut_to_shortstr
 from node.message.properties import BasicProperties
 
 REASONS = {
@@ -92,37 +92,32 @@ def with_death_headers(
 def route_before_death(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
     """Return the queue from which a dead letter came to `queue`, and the exchange and key by which it was there.
 
-    None: it died nowhere else. Only a broker may have written the x-death that this reads.
+    None: it died nowhere else, or its x-death is malformed. Anybody may have written that, because dead letters also
+    come by shovels and from files. So the caller must check the permission to write to that queue.
     """
-    deaths: Any = (properties.headers or {}).get("x-death")
-    for table in deaths or ():
-        if table["queue"] != queue:
-            return table["queue"], table["exchange"], routing_keys_in(table["routing-keys"])[0]
+    deaths = (properties.headers or {}).get("x-death")
+    for table in deaths if isinstance(deaths, list) else ():
+        if not isinstance(table, dict):
+            return None
+        origin, exchange, keys = table.get("queue"), table.get("exchange"), table.get("routing-keys")
+        if origin == queue:
+            continue
+        names = routing_keys_in([origin, exchange, keys[0]]) if isinstance(keys, list) and keys else []
+        match names:
+            case [origin_name, exchange_name, key]:
+                return origin_name, cut_to_shortstr(exchange_name), cut_to_shortstr(key)
+            case _:
+                return None
     return None
 
 
-def properties_after_move(
-    properties: BasicProperties,
-    *,
-    queue: str,
-    is_dead_letter: bool,
-    route: tuple[str, str],
-    is_redriven: bool,
-) -> tuple[BasicProperties, tuple[str, str]]:
-    """Return the properties of a message that an operator moves, and its exchange and routing key.
-
-    Args:
-        queue: where it is.
-        is_dead_letter: it came there as a dead letter.
-        route: its present exchange and routing key.
-        is_redriven: it gets back those that it had before it died.
-    """
-    if not is_dead_letter:
-        # In its next queue it will pass for a dead letter. Then its x-death must not be that of a client.
-        headers = {name: value for name, value in (properties.headers or {}).items() if name != "x-death"}
-        return replace(properties, headers=headers if properties.headers is not None else None), route
-    origin = route_before_death(properties, queue) if is_redriven else None
-    return properties, (origin[1], origin[2]) if origin is not None else route
+def without_deaths(properties: BasicProperties) -> BasicProperties:
+    """For a message with a client's x-death that will pass for a dead letter in its next queue."""
+    if properties.headers is None:
+        return properties
+    return replace(
+        properties, headers={name: value for name, value in properties.headers.items() if name != "x-death"}
+    )
 
 
 def is_cycle(queue: str, properties: BasicProperties) -> bool:

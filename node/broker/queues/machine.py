@@ -641,6 +641,11 @@ class QueueMachine:
         queue = self._queues.get(uid) or self._engine.ended.get(uid)
         return queue.outbox if queue is not None else ()
 
+    def last_letter_number(self, uid: int) -> int:
+        """The last number that a queue's outbox has given."""
+        queue = self._queues.get(uid) or self._engine.ended.get(uid)
+        return queue.outbox.next_number - 1 if queue is not None else 0
+
     def waiting_letters(self, uid: int) -> WaitingLetters | None:
         """Those of a queue's dead letters that were set aside. Do not change them, or keep them."""
         queue = self._live_or_sealed_queue(uid) or self._engine.ended.get(uid)

@@ -43,6 +43,7 @@ ALWAYS_TRACED_EXITS: Final = {
     Exit.DUPLICATE: "duplicate",
     Exit.MOVED: "moved",
     Exit.REDRIVEN: "moved",
+    Exit.TAKEN_BACK: "taken_back",
     Exit.UNROUTABLE: "dead_letter_unroutable",
     Exit.CYCLE: "dead_letter_cycle",
     Exit.TARGET_REFUSED: "dead_letter_refused",
@@ -57,6 +58,7 @@ _EVENTS_BY_EXIT: Final = ALWAYS_TRACED_EXITS | {
     Exit.HANDED_OVER: "moved",
     Exit.SENT_BACK: "sent_back",
     Exit.FORWARDED: "",
+    Exit.TRANSFERRED: "",
 }
 """Those of traced messages. They are watched only while there is one, because most messages take these exits."""
 
@@ -459,7 +461,9 @@ class Observer:
             taken = min(run[COUNT], count)
             span = (run[LOG_INDEX], run[OFFSET], run[FIRST], taken)
             observations.losses.append(
-                LostMessages(ALWAYS_TRACED_EXITS[left.reason], left.ts, self.group, uid, span, left.is_sent)
+                LostMessages(
+                    ALWAYS_TRACED_EXITS[left.reason], left.ts, self.group, uid, span, left.is_dead_lettered
+                )
             )
             observations.lost_count += taken
             if not (count := count - taken):
@@ -476,7 +480,7 @@ class Observer:
             has_waited = not (message.holder or message.has_left or message.attempt > TRACED_ATTEMPTS_MAX)
             self._clear_holder(message, event)
             if event:
-                details = {"dead_lettered": True} if left.is_sent else {}
+                details = {"dead_lettered": True} if left.is_dead_lettered else {}
                 self._report_step(message, event, details, message.ready_ms if has_waited else 0)
             message.has_left = True
             if not left.is_sent:

@@ -25,6 +25,11 @@ def uneven_extent_bytes_max(settings: Settings) -> int:
     return settings.bytes_max // SIZE_LIMIT_DIVISOR if settings.bytes_max >= 0 else NEVER_REACHED_BYTES
 
 
+def head_bytes_max(settings: Settings) -> int:
+    """Of a stream with a size limit."""
+    return max(settings.bytes_max, HEADER_BUDGET_BYTES_MIN)
+
+
 def next_due(history: History, age_ms: int, end: int) -> int:
     """When the first message before the position `end` is too old. 0: there is none."""
     # On whole seconds, or an idle queue would need an entry for each message that ages.
@@ -46,7 +51,7 @@ def enforce_size(queue: Queue, history: History, version: int) -> None:
         end = history.position_after_bytes(excess, BODY_MEASURE, rounds_up=version < Behaviour.RELEASE_1_2)
         truncate(queue, history, end, Exit.RETENTION)
     if 0 <= bytes_max < history.head_bytes > HEADER_BUDGET_BYTES_MIN:
-        excess = history.head_bytes - max(bytes_max, HEADER_BUDGET_BYTES_MIN)
+        excess = history.head_bytes - head_bytes_max(queue.settings)
         truncate(queue, history, history.position_after_bytes(excess, HEAD_MEASURE), Exit.RETENTION)
 
 

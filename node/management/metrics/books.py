@@ -8,9 +8,9 @@ from typing import Final
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.books import (
-    EXITS_FROM_OUTBOX,
+    DEAD_LETTER_FATES,
+    DEAD_LETTERED_EXITS,
     EXITS_FROM_QUEUE,
-    EXITS_TO_OUTBOX,
     LOSS_EXITS,
     Exit,
     exit_name_of,
@@ -47,10 +47,14 @@ _PER_REASON_METRICS: Final = (
     ("queue_messages_left_total", "Messages that have left the queue, by `reason`.", EXITS_FROM_QUEUE),
     (
         "queue_messages_dead_lettered_total",
-        "Those of them that went into its outbox, by `reason`.",
-        EXITS_TO_OUTBOX,
+        "Those of them that became dead letters, by `reason`.",
+        DEAD_LETTERED_EXITS,
     ),
-    ("queue_dead_letters_left_total", "Messages that have left its outbox, by `reason`.", EXITS_FROM_OUTBOX),
+    (
+        "queue_dead_letters_left_total",
+        "Dead letters that have left its outbox, by `reason`.",
+        DEAD_LETTER_FATES,
+    ),
 )
 """A reason has no series until it has counted something."""
 

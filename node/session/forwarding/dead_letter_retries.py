@@ -131,6 +131,8 @@ class TargetRetries(DeadLetterForwarder):
         if answer.missing:  # the metadata will soon say that it is deleted
             self._sender.pause_ms = dead_lettering.RETRY_MS
             return Outcome.REFUSED
+        if self._takes_back(batch, answer):
+            return Outcome.ARRIVED
         if answer.refused and (batch.is_moved or self._keeps_letters()):
             if self._in_flight and self._in_flight[0] is batch:
                 self._back_off(batch, taken=answer.refused[0][0])

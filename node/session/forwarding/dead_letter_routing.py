@@ -8,13 +8,15 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.death_headers import (
     is_cycle,
-    properties_after_move,
+    route_before_death,
     routing_keys_of,
     with_death_headers,
+    without_deaths,
 )
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADER, record_key_of
+from node.broker.version import Capability
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
 from node.message.identity import stamp_as_copy
@@ -71,6 +73,7 @@ class DeadLetterTemplate(NamedTuple):
         is_cacheable: False: the next message may go to other queues, because the route is random or found none.
         drop_reason: why they are dropped if the plan has no queue.
         route_key: dead letters for which it is equal have the same route.
+        is_move: they are sent with `MessageOptions.move`.
     """
 
     plan: RoutePlan
@@ -82,6 +85,7 @@ class DeadLetterTemplate(NamedTuple):
     is_cacheable: bool
     drop_reason: Exit = Exit.UNROUTABLE
     route_key: tuple[str | bytes, ...] = ()
+    is_move: bool = False
 
 
 class TemplateCache(dict[tuple[int, bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate]):
@@ -191,17 +195,21 @@ class DeadLetterRouter:
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
     ) -> DeadLetterTemplate:
         """Rewrite a moved message for its target queue."""
-        properties, (exchange, key) = properties_after_move(
-            message.properties,
-            queue=record.name,
-            is_dead_letter=arrival.is_dead_letter,
-            route=(message.exchange, message.routing_key),
-            is_redriven=dead_letter.reason == DeathReason.REDRIVEN,
+        node, properties = self._context.node, message.properties
+        target = node.metadata.topology.queue_by_uid(dead_letter.target)
+        is_move = dead_letter.reason != DeathReason.HANDED_OVER and all(
+            node.has_version(each.group, Capability.LOSSLESS_MOVES) for each in (record, target or record)
         )
+        exchange, key = message.exchange, message.routing_key
+        if dead_letter.reason == DeathReason.REDRIVEN and (
+            origin := route_before_death(properties, record.name)
+        ):
+            _, exchange, key = origin
+        if not (is_move or arrival.is_dead_letter):
+            properties = without_deaths(properties)
         (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
         if dead_letter.reason == DeathReason.HANDED_OVER:
             properties.headers = {**(properties.headers or {}), SHARE_HEADER: Long(record.uid)}
-        target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
         plan = NOWHERE if target is None else self.plan_to(target)
         ttl_ms = int(properties.expiration) if properties.expiration else -1
@@ -213,6 +221,8 @@ class DeadLetterRouter:
             head,
             encoded,
             is_cacheable=target is not None,
+            drop_reason=Exit.TAKEN_BACK if is_move and not self.is_deleted() else Exit.UNROUTABLE,
+            is_move=is_move,
         )
 
 

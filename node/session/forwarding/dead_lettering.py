@@ -17,6 +17,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, merge_ranges
 from node.broker.queues.commands.costs import splits_runs
 from node.broker.queues.commands.hollow import FoundSpan
+from node.broker.queues.commands.publishing import Move
 from node.broker.queues.commands.waiting_letters import set_aside
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
@@ -79,7 +80,7 @@ class Answer(NamedTuple):
 
 
 class DeadLetterBatch:
-    """Consecutive dead letters with the same route. `options` are priority, time to live and BCC keys.
+    """Consecutive dead letters with the same route. `options` are priority, time to live, BCC keys and move.
 
     Attributes:
         route: all their targets.
@@ -89,7 +90,7 @@ class DeadLetterBatch:
     """
 
     def __init__(
-        self, first: int, route: RoutePlan, options: tuple[int, int, bytes], *, is_moved: bool
+        self, first: int, route: RoutePlan, options: tuple[int, int, bytes, Move | None], *, is_moved: bool
     ) -> None:
         self.first, self.last = first, first - 1
         self.fates: list[tuple[int, int, Exit | SetAside]] = []
@@ -176,6 +177,7 @@ class DeadLetterForwarder:
         *,
         admit: Callable[[], bool],
         cache: TemplateCache,
+        last_number: Callable[[], int],
         waiting: Callable[[], WaitingLetters | None],
     ) -> None:
         """`admit` says whether the nodes have room for a batch that takes more in its targets than it frees here."""
@@ -185,6 +187,7 @@ class DeadLetterForwarder:
         self._awaited_window: int | None = None  # it has stopped the last `forward`
         self._granted_window: int | None = None  # the present `forward` has waited for it
         self._trace_flags_of = trace_flags_of
+        self._last_number = last_number
         self._waiting = waiting
         self._group = group
         self._uid = uid
@@ -271,7 +274,9 @@ class DeadLetterForwarder:
 
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
-        nothing = DeadLetterBatch(max(first, self._sender.sent + 1), NOWHERE, (0, -1, b""), is_moved=False)
+        nothing = DeadLetterBatch(
+            max(first, self._sender.sent + 1), NOWHERE, (0, -1, b"", None), is_moved=False
+        )
         nothing.last = last
         nothing.note(nothing.first, last, reason)
         self._submit(nothing, last)
@@ -297,6 +302,7 @@ class DeadLetterForwarder:
         offset, arrival = found.offset, Arrival.of_command(found.data, found.command_offset)
         batch: DeadLetterBatch | None = None
         trace_flags = self._trace_flags_of(dead_letter)
+        move = Move(self._last_number(), arrival.is_dead_letter)
         while number < min(end, stop) and not self._is_full(batch):
             try:
                 prepared, packed, body_bytes, offset = self._router.prepare(
@@ -309,7 +315,7 @@ class DeadLetterForwarder:
             if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
                 self._last_unroutable_seq = first + count - 1
                 break
-            options = (prepared.priority, prepared.ttl_ms, prepared.bcc)
+            options = (prepared.priority, prepared.ttl_ms, prepared.bcc, move if prepared.is_move else None)
             if batch is None or batch.route is not route or batch.options != options:
                 following = DeadLetterBatch(number, route, options, is_moved=dead_letter.target > 0)
                 if not (self._may_begin(following, after=batch) and self._is_within_rate(following, packed)):
@@ -335,8 +341,8 @@ class DeadLetterForwarder:
         """Raises NoPlanYet."""
         plan = prepared.plan
         if dead_letter.target:
-            # If its target is gone, it goes back to its queue.
-            is_returned = not plan.groups and not self._router.is_deleted()
+            # If its target is gone, it goes to the end of its queue, unless that can take it back.
+            is_returned = not (plan.groups or prepared.is_move or self._router.is_deleted())
             return self._router.plan_to(record) if is_returned else plan
         if plan.may_refuse and can_never_take(plan, body_bytes) and self._keeps_letters():
             return NOWHERE
@@ -441,11 +447,11 @@ class DeadLetterForwarder:
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> Generator[None, Any, Answer | None]:
         """None: a target has moved to another shard."""
-        priority, ttl_ms, bcc = batch.options
+        priority, ttl_ms, bcc, move = batch.options
         if not batch.plan.has_quorum_priorities:
             priority %= STATED_ZERO
         options = MessageOptions(
-            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc
+            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc, move=move
         )
         awaited = enqueue(
             task, batch.plan, batch.packed, options, batch.trace_flags, on_request=self._windows.note_request
@@ -470,6 +476,8 @@ class DeadLetterForwarder:
         # A queue that has just been deleted takes nothing. What somebody moves there must not get lost.
         if batch.is_moved and answer.missing:
             return Outcome.REFUSED
+        if self._takes_back(batch, answer):
+            return Outcome.ARRIVED
         is_kept = batch.is_moved or self._keeps_letters()
         if answer.missing and answer.missing == len(batch.plan.uids) and not batch.blocked.targets:
             waits = is_kept and self._can_set_aside()
@@ -483,6 +491,16 @@ class DeadLetterForwarder:
         else:
             return Outcome.REFUSED
         return Outcome.ARRIVED
+
+    def _takes_back(self, batch: DeadLetterBatch, answer: Answer) -> bool:
+        """Note that the queue takes back what the target of a move has refused. False: it is no such case."""
+        *_, move = batch.options
+        if move is None or not answer.refused:
+            return False
+        batch.note_refused(answer.refused, Exit.TAKEN_BACK)
+        if self._router.is_deleted():  # its outbox offers them again
+            self._sender.pause(RETRY_MS)
+        return True
 
 
 def _until_taken(batch: DeadLetterBatch, answer: Answer) -> SetAside:

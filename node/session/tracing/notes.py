@@ -9,7 +9,7 @@ from node.broker.queues.observer import ALWAYS_TRACED_EXITS
 from node.message.ids import MessageIds
 from node.session.clients.connection import ClientConnection
 
-DROP_EVENTS: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
+DROP_EVENTS: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved", "taken_back"}
 """The events by which a message leaves, or never enters, a queue without an ack."""
 
 Details = Mapping[str, str | int | bool]

@@ -301,6 +301,8 @@ GROUNDS: dict[Exit, Ground] = {
     ),
     Exit.TRUNCATED: _request("an operator's truncation", Request.TRUNCATE),
     Exit.FORWARDED: Ground("its arrival at a target", ExitChecks.is_forwarded),
+    Exit.TRANSFERRED: Ground("its arrival at the target of its move", ExitChecks.is_forwarded),
+    Exit.TAKEN_BACK: _request("an operator's move", Request.MOVE),
     Exit.UNROUTABLE: Ground(
         "`x-dead-letter-strategy: at-most-once`, or the end of its queue", ExitChecks.is_unroutable_on_purpose
     ),

@@ -123,8 +123,8 @@ def _encode_source_window(source: SequenceWindow) -> bytes:
     pairs = [(source.low, len(source.taken)), *source.taken]
     if source.used_ts:
         pairs += [(source.used_ts, len(source.refused)), *source.refused]
-    elif source.duplicates:
-        pairs.append((0, source.duplicates))
+    elif source.duplicates or source.refused:
+        pairs += [(0, source.duplicates), *source.refused]
     return b"".join([RANGE.pack(*pair) for pair in pairs])
 
 
@@ -133,6 +133,6 @@ def read_source_window(queue: Queue, key: bytes, value: bytes) -> None:
     window = SequenceWindow(low, pairs[:count])
     queue.sources |= {NUMBERED_ROW_KEY.unpack(key)[3]: window}
     if pairs[count:] and not pairs[count][0]:
-        window.duplicates = pairs[count][1]
+        (_, window.duplicates), *window.refused = pairs[count:]
     elif pairs[count:]:
         (window.used_ts, _), *window.refused = pairs[count:]

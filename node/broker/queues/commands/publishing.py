@@ -46,6 +46,9 @@ _ZERO_PRIORITY_BIT: Final = 1 << 63
 """Set in the encoded `source_seq`, because the byte of the priority has no value to spare."""
 _DIGESTS_BIT: Final = 1 << 63
 """Set in the encoded `source_low` for `has_digests`."""
+_MOVE_BIT: Final = 1 << 63
+"""Set in the encoded `source_uid` if a `_MOVE_STRUCT` stands before the BCC keys."""
+_MOVE_STRUCT: Final = struct.Struct(">Q?")
 _DIGESTS_SIZES: Final = frozenset((0, 2 * DIGEST_BYTES, 3 * DIGEST_BYTES))
 _NO_COLUMNS: Final = pack_numbers("q", ()) * 3
 _new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -76,6 +79,18 @@ class PublishingIds(NamedTuple):
     ids: bytes
 
 
+class Move(NamedTuple):
+    """An operator brings the messages of a numbered command, so they may push nothing out (`Behaviour.RELEASE_1_3`).
+
+    Args:
+        last_number: a full queue also refuses the later numbers of a queue's outbox, up to this one.
+        is_dead_letter: they came into their former queue as dead letters, so a broker has written their x-death.
+    """
+
+    last_number: int = 0
+    is_dead_letter: bool = False
+
+
 class MessageOptions(NamedTuple):
     """Message properties that queues act on, for the messages of one command.
 
@@ -94,6 +109,7 @@ class MessageOptions(NamedTuple):
         columns: None: all messages have the same times.
         named: only a stream acts on it; see streams/publishers.py.
         has_digests: `dedup_ids` has the entries of dedup_ids.py in place of ids (`Behaviour.RELEASE_1_3`).
+        move: see handlers/move_target.py.
     """
 
     priority: int = 0
@@ -108,6 +124,7 @@ class MessageOptions(NamedTuple):
     columns: TimeColumns | None = None
     named: PublishingIds | None = None
     has_digests: bool = False
+    move: Move | None = None
 
     def times(self, count: int, now: int) -> tuple[Sequence[int], Sequence[int]]:
         """For each of `count` messages that come at `now`: when it is due, at least `now`, and its time to live."""
@@ -209,6 +226,9 @@ def enqueue_with(
         options = options._replace(priority=0, source_seq=options.source_seq | _ZERO_PRIORITY_BIT)
     if options.has_digests and options.dedup_ids:
         options = options._replace(source_low=options.source_low | _DIGESTS_BIT)
+    if options.move is not None:
+        columns += _MOVE_STRUCT.pack(*options.move)
+        options = options._replace(source_uid=options.source_uid | _MOVE_BIT)
     extra = OPTIONS_STRUCT.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
     size_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
@@ -284,12 +304,16 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         elif kind == KIND_ENQUEUE_COPIED and not any(columns):
             columns = None
         at = reader.offset
+    move = None
+    if fixed[4] >= _MOVE_BIT:
+        move = Move(*FieldReader(data, at, stop).fixed(_MOVE_STRUCT))
+        fixed, at = (*fixed[:4], fixed[4] - _MOVE_BIT, *fixed[5:]), at + _MOVE_STRUCT.size
     return (
         request_id,
         count,
         uids,
         _new_tuple(
-            MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named, has_digests)
+            MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named, has_digests, move)
         ),
     )
 
@@ -378,6 +402,8 @@ def is_dead_letter(data: bytes, command_offset: int) -> bool:
     *_, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
     at = command_offset + ENQUEUE_HEAD.size + UID_BYTES * queues + OPTIONS_LENGTH.size
     source_uid = OPTIONS_STRUCT.unpack_from(data, at)[4]
+    if source_uid >= _MOVE_BIT and (move := options_of(data, command_offset).move) is not None:
+        return move.is_dead_letter
     return bool(source_uid) and not source_uid & NUMBERED_SOURCE_BIT
 
 

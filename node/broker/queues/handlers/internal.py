@@ -1,6 +1,7 @@
 """Applies the commands that no client asks for."""
 
 from cluster.replication.state_machine import ApplyContext
+from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply
 from node.broker.queues.commands.framing import (
     U64,
@@ -12,6 +13,7 @@ from node.broker.queues.commands.framing import (
 )
 from node.broker.queues.commands.internal import DROPPED_RANGE_STRUCT
 from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.outbox_exits import OutboxExits
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
@@ -20,7 +22,7 @@ from node.broker.version import Behaviour
 _DROP_REASONS_BY_VALUE = {each.value: each for each in Exit if each > Exit.FORWARDED}
 
 
-def dead_letters_done(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def dead_letters_done(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     uid, last, rest = decode_head(U64_PAIR, data, body, end)
     if rest and (
         engine.version < Behaviour.RELEASE_1_0
@@ -32,10 +34,12 @@ def dead_letters_done(engine: Engine, _meta: ApplyContext, data: bytes, body: in
     queue = engine.stored.get(uid)
     if queue is None or queue.is_sealed:
         return
+    exits = OutboxExits(engine, queue)
     for first, last_dropped, reason in DROPPED_RANGE_STRUCT.iter_unpack(rest):
-        queue.dead_letters_done(min(first - 1, last))
-        queue.dead_letters_done(min(last_dropped, last), _DROP_REASONS_BY_VALUE[reason])
-    queue.dead_letters_done(last)
+        exits.add(queue.take_dead_letters(min(first - 1, last)), Exit.FORWARDED)
+        exits.add(queue.take_dead_letters(min(last_dropped, last)), _DROP_REASONS_BY_VALUE[reason])
+    exits.add(queue.take_dead_letters(last), Exit.FORWARDED)
+    yield from exits.finish(meta.index)
     if engine.version >= Behaviour.RELEASE_1_2 and queue.dedup_window:
         queue.dedup_window.note_forwarded(engine.now)
         engine.id_timers.rearm(queue)

@@ -3,10 +3,11 @@
 from typing import Final
 
 from cluster.replication.state_machine import ApplyContext
-from node.broker.queues.commands import MessageOptions, Range
+from node.broker.queues.commands import MessageOptions, Range, merge_ranges
 from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import is_linked
+from node.broker.queues.handlers.move_target import MovedCommand
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
@@ -37,18 +38,26 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         queue.unique_ids is not None and not is_ordered and engine.version >= Behaviour.RELEASE_1_2
     )
     duplicates = queue.books.others.get(Exit.DUPLICATE, 0) if counts_duplicates else 0
+    moved = MovedCommand(queue, run, options, sizes, engine, data) if options.move is not None else None
+
+    def store(first_record: int, last_record: int) -> list[Range]:
+        part = first_part(last_part(run, first_record), last_record - first_record + 1)
+        live[meta.index] = live.get(meta.index, 0) + part[COUNT]
+        queue.books.received += part[COUNT]
+        queue.stored_bytes += part[COUNT] * part[TRAITS][SIZE]
+        if engine.observer.flagged:
+            engine.observer.arrived(queue.uid, part, is_traced=queue.kind.HAS_COMPETING_CONSUMERS)
+        return queue.kind.admit(queue, part, options, sizes, engine, data)
+
     for first, last in window.accept(options.source_low, base, run[COUNT]):
-        overflow = [(first - base, last - base)]
-        if not is_ordered or window.try_admit_in_order(first, last):
-            part = first_part(last_part(run, first - base), last - first + 1)
-            live[meta.index] = live.get(meta.index, 0) + part[COUNT]
-            queue.books.received += part[COUNT]
-            queue.stored_bytes += part[COUNT] * part[TRAITS][SIZE]
-            if engine.observer.flagged:
-                engine.observer.arrived(queue.uid, part, is_traced=queue.kind.HAS_COMPETING_CONSUMERS)
-            overflow = queue.kind.admit(queue, part, options, sizes, engine, data)
+        if is_ordered and not window.try_admit_in_order(first, last):
+            overflow = [(first - base, last - base)]
+        elif moved is not None:
+            overflow = merge_ranges(moved.admit(window, first - base, last - base, store))
+        else:
+            overflow = store(first - base, last - base)
         for start, end in overflow:
-            window.refuse(start + base, end + base, is_ordered=is_ordered)
+            window.refuse(start + base, end + base, is_noted=is_ordered or moved is not None)
         rejected += overflow
     if is_ordered:
         window.used_ts = max(meta.ts, 1)

@@ -9,6 +9,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.commands.framing import MalformedCommand, decode_exact, decode_head, decode_u64_pair
 from node.broker.queues.commands.waiting_letters import AWAITED_TARGET, RETRIED_STRUCT, SET_ASIDE_HEAD
 from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.outbox_exits import OutboxExits
 from node.broker.queues.state.books import EXITS_FROM_OUTBOX, Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import size_of
@@ -58,7 +59,7 @@ def set_aside(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: 
     _finish(engine, queue)
 
 
-def retried(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+def retried(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     uid, target, last, outcome, number = decode_exact(RETRIED_STRUCT, data, body, end)
     obstacle = _obstacle(number)
     if outcome not in EXITS_FROM_OUTBOX:
@@ -68,7 +69,9 @@ def retried(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: in
         return
     waiting.note(target, obstacle, engine.now)
     if waiting.advance(target, min(last, queue.outbox.first_due_number - 1)):
-        yield from _remove_arrived(queue, waiting, target, Exit(outcome))
+        exits = OutboxExits(engine, queue)
+        yield from _remove_arrived(exits, waiting, target, Exit(outcome))
+        yield from exits.finish(meta.index)
         if queue.dedup_window:
             queue.dedup_window.note_forwarded(engine.now)
             engine.id_timers.rearm(queue)
@@ -148,20 +151,20 @@ def _give_up_target(engine: Engine, queue: Queue, waiting: WaitingLetters, targe
         if not key.is_partial and waiting.arrived_through(key) == DELETED
     ]
     yield from _make_due(engine, queue, waiting, orphaned)
-    yield from _remove_arrived(queue, waiting, target, Exit.FORWARDED)
+    yield from _remove_arrived(OutboxExits(engine, queue), waiting, target, Exit.FORWARDED)
 
 
-def _remove_arrived(queue: Queue, waiting: WaitingLetters, target: int, outcome: Exit) -> Steps[None]:
+def _remove_arrived(exits: OutboxExits, waiting: WaitingLetters, target: int, outcome: Exit) -> Steps[None]:
     """Remove the letters of a target that no other target lacks."""
     for key in waiting.keys_of(target):
-        last, runs = waiting.arrived_through(key), []
+        last, letters = waiting.arrived_through(key), []
         while key in waiting.lines and (first := waiting.lines[key].head[0]) <= last:
-            runs.append(waiting.take(key, last - first + 1).run)
-            if len(runs) == STEP_RUNS_MAX:
-                queue.drop(runs, outcome)
-                runs = []
+            letters.append(waiting.take(key, last - first + 1))
+            if len(letters) == STEP_RUNS_MAX:
+                exits.add(letters, outcome)
+                letters = []
                 yield
-        queue.drop(runs, outcome)
+        exits.add(letters, outcome)
 
 
 def _make_due(engine: Engine, queue: Queue, waiting: WaitingLetters, keys: Iterable[LineKey]) -> Steps[None]:

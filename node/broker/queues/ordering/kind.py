@@ -16,6 +16,7 @@ from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder, awaits_
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.version import Behaviour
@@ -151,6 +152,13 @@ class KeyedKind(FifoKind):
     def reindex(self, queue: Queue) -> Steps[None]:
         return self.order.reindex(queue)
 
+    def unpark(self, queue: Queue) -> None:
+        """Put the parked messages back into their lane. `reindex` must follow."""
+        if self.order.parked.count:
+            _prepend_to_lanes(queue, self.order.parked)
+            self.order.parked.clear()
+            self.order.must_reindex = self.order.is_counting
+
     def inherit_key_state(self, before: KeyOrder) -> None:
         order = self.order
         order.parked, order.rekeying, self.parked = before.parked, before.rekeying, (before.parked,)
@@ -182,6 +190,11 @@ def order_of(queue: Queue | None) -> KeyOrder | None:
     return queue.kind.order if queue.settings.key_by else None
 
 
+def _prepend_to_lanes(queue: Queue, parked: ParkedRuns) -> None:
+    if blocks := [block.runs for block in parked.all_blocks().values()]:
+        next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
+
+
 def _knows_next_keys(queue: Queue) -> bool:
     """Whether the backfill has passed the head of each lane, and all messages that were ever delivered."""
     heads = [run for lane in queue.in_order if (run := lane.peek_undelivered())]
@@ -207,8 +220,7 @@ def apply_ordering_change(
         if settings.has_keys_or_throttles and settings.key_settings == before.key_settings:
             return
     for parked in () if has_same_keys else old.parked:
-        if blocks := [block.runs for block in parked.all_blocks().values()]:
-            next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
+        _prepend_to_lanes(queue, parked)
     if settings.has_keys_or_throttles:
         queue.kind = new = KeyedKind(settings, old)
         if isinstance(old, KeyedKind) and has_same_keys:

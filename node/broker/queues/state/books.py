@@ -48,6 +48,8 @@ class Exit(IntEnum):
     ABANDONED = 36  # the dead letter exchange was taken away, the queue purged, or the outbox deleted
     UNREADABLE = 37  # no replica has their entry
     WAITING_LIMIT = 38  # the oldest expired and maxlen letters, at the bound of those that wait
+    TRANSFERRED = 39  # as `FORWARDED`, for messages that were moved (`Behaviour.RELEASE_1_3`)
+    TAKEN_BACK = 40  # the target of their move has not stored them, and their queue has received them again
 
 
 ACKED: Final = Exit.ACKED  # enum attribute access is slow
@@ -56,7 +58,11 @@ OUTBOX_ACCOUNT_OFFSET: Final = 64
 EXITS_TO_OUTBOX: Final = frozenset([each + OUTBOX_ACCOUNT_OFFSET for each in Exit if each < Exit.FORWARDED])
 EXITS_FROM_QUEUE: Final = EXITS_TO_OUTBOX.union([each for each in Exit if each < Exit.FORWARDED])
 EXITS_FROM_OUTBOX: Final[frozenset[int]] = frozenset([each for each in Exit if each >= Exit.FORWARDED])
-LOSS_EXITS: Final = (EXITS_FROM_OUTBOX - {Exit.FORWARDED}).union(
+MOVE_EXITS: Final = frozenset([Exit.MOVED, Exit.REDRIVEN, Exit.HANDED_OVER])
+"""Such messages pass through the outbox, but are no dead letters."""
+DEAD_LETTERED_EXITS: Final = EXITS_TO_OUTBOX - {each + OUTBOX_ACCOUNT_OFFSET for each in MOVE_EXITS}
+DEAD_LETTER_FATES: Final = EXITS_FROM_OUTBOX - {Exit.TRANSFERRED, Exit.TAKEN_BACK}
+LOSS_EXITS: Final = (DEAD_LETTER_FATES - {Exit.FORWARDED}).union(
     [Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT, Exit.REFUSED]
 )
 """The accounts of messages that are gone although no consumer has finished them, and nobody has removed them."""
@@ -158,6 +164,10 @@ class Departure(NamedTuple):
     messages: int
     runs: Sequence[Run]
     blocks: Sequence[bytes]
+
+    @property
+    def is_dead_lettered(self) -> bool:
+        return self.is_sent and self.reason not in MOVE_EXITS
 
 
 class ExitObservers(Generic[Q]):

@@ -240,7 +240,26 @@ class Lane:
     def prepend(self, blocks: list[bytes]) -> None:
         """Put runs before all that were never delivered. All get new positions."""
         self.pack()
-        blocks, returned = blocks + [block for _, block in self.packed], self.returned
+        self._replace_blocks(blocks + [block for _, block in self.packed])
+
+    def insert(self, runs: list[Run]) -> None:
+        """Put each run before the first undelivered one that is later in the log. All get new positions."""
+        self.pack()
+        left, blocks = deque(sorted(runs)), []
+        for _, block in self.packed:
+            if not left or columns.bounds(block, LOG_INDEX)[1] < left[0][LOG_INDEX]:
+                blocks.append(block)
+                continue
+            merged = []
+            for run in packed.unpack(block):
+                while left and left[0] < run:
+                    merged.append(left.popleft())
+                merged.append(run)
+            blocks += _blocks_of(merged)
+        self._replace_blocks([*blocks, *_blocks_of(list(left))])
+
+    def _replace_blocks(self, blocks: list[bytes]) -> None:
+        returned = self.returned
         self.clear()
         self.returned = returned
         for number, block in enumerate(blocks):
@@ -404,6 +423,10 @@ class Lane:
 def with_returns_counted(runs: list[Run], *, failed: bool, returns_max: int) -> list[Run]:
     """Sort runs that have come back, and count one more return for each. If `failed`, count a failure too."""
     return sorted(map(attempted, runs, repeat(failed), repeat(returns_max)))
+
+
+def _blocks_of(runs: list[Run]) -> list[bytes]:
+    return [packed.pack(runs[at : at + BLOCK_RUNS]) for at in range(0, len(runs), BLOCK_RUNS)]
 
 
 def _slice_runs(runs: MutableSequence[Run], start: int, count: int) -> list[Run]:

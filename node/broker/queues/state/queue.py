@@ -350,6 +350,12 @@ class Queue(CountedByOwner):
         self.ready_count += count
         self.ready_bytes += size_of(runs) if self.counts_bytes else count * runs[0][TRAITS][SIZE]
 
+    def insert(self, priority: int, runs: list[Run]) -> None:
+        """Put undelivered runs back among the others of their lane."""
+        self.lane(priority).insert(runs)
+        self.ready_count += sum(map(count_of, runs))
+        self.ready_bytes += size_of(runs)
+
     def pack_backlog(self) -> None:
         """Pack the lanes that have many loose runs, without waiting for a checkpoint."""
         for lane in self.in_order:
@@ -771,17 +777,21 @@ class Queue(CountedByOwner):
         self.stored_bytes = self.outbox.total_bytes
 
     def dead_letters_done(self, last: int, reason: Exit = Exit.FORWARDED) -> None:
-        """Remove the dead letters up to number `last`."""
-        dead_letters, runs = self.outbox, []
+        """Dispose of the dead letters up to number `last`."""
+        self.drop([each.run for each in self.take_dead_letters(last)], reason)
+
+    def take_dead_letters(self, last: int) -> list[DeadLetter]:
+        """Remove those up to number `last`. The caller disposes of them."""
+        dead_letters, taken = self.outbox, []
         while dead_letters.run_count and dead_letters.peek()[0] <= last:
             first, dead_letter = dead_letters.peek()
             done = dead_letters.take(last - first + 1)
-            runs.append(done)
+            taken.append(dead_letter._replace(run=done))
             if not self.uses_blocks:
                 self.dirty_dead_letters |= {first: None}
                 if done[COUNT] < dead_letter.run[COUNT]:
                     self.dirty_dead_letters |= {last + 1: dead_letters.peek()[1]}
-        self.drop(runs, reason)
+        return taken
 
     def drop_dead_letters(self) -> None:
         """Drop the dead letters at the head of the outbox if the queue no longer has a dead letter exchange."""

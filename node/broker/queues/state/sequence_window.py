@@ -18,7 +18,8 @@ class SequenceWindow:
     """The numbers of one source that would be duplicates: all below `low`, and the ranges `taken`.
 
     Attributes:
-        refused: numbers of a link that must come again before any higher one is taken.
+        refused: numbers of a link that must come again before any higher one is taken. Of another source: the numbers
+            under which a moved message is never taken.
         used_ts: when a link has last sent something; 0 for other sources.
         duplicates: how many messages of a source that is no link were dropped for their unique ids.
     """
@@ -72,17 +73,26 @@ class SequenceWindow:
         self.refused = _clip_ranges_from(self.refused, last + 1)
         return True
 
-    def refuse(self, first: int, last: int, *, is_ordered: bool = False) -> None:
-        """Unmark messages that the queue has rejected after all. They may come again."""
+    def refuse(self, first: int, last: int, *, is_noted: bool = False) -> None:
+        """Unmark messages that the queue has rejected after all. With `is_noted`, they join `refused`."""
         left: list[Range] = []
         for start, end in self.taken:
             left += [(start, min(end, first - 1))] if start < first else []
             left += [(max(start, last + 1), end)] if end > last else []
         self.taken = left
-        if is_ordered:
-            refused = self.refused = merge_ranges([*self.refused, (first, last)])
-            if len(refused) > RANGES_MAX:
-                refused[-2:] = [(refused[-2][0], refused[-1][1])]
+        if is_noted:
+            self.refuse_untaken(first, last)
+
+    def refuse_untaken(self, first: int, last: int) -> None:
+        """Add numbers to `refused`. Those that are taken stay so."""
+        refused = self.refused = merge_ranges([*self.refused, (first, last)])
+        if len(refused) > RANGES_MAX:
+            refused[-2:] = [(refused[-2][0], refused[-1][1])]
+
+    def refused_among(self, first: int, last: int) -> set[int]:
+        return {
+            number for start, end in self.refused for number in range(max(start, first), min(end, last) + 1)
+        }
 
 
 def _clip_ranges_from(ranges: list[Range], low: int) -> list[Range]:

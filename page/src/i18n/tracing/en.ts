@@ -58,6 +58,8 @@ export const reasons: Record<string, string> = {
   truncated: "truncated",
   sent_back: "sent back",
   forwarded: "forwarded",
+  transferred: "stored by the target of their move",
+  taken_back: "taken back from a move",
   cycle: "in a cycle",
   target_refused: "refused by the target",
   abandoned: "abandoned",

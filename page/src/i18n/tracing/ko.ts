@@ -59,6 +59,8 @@ export const reasons: typeof en.reasons = {
   truncated: "잘라냄",
   sent_back: "반송됨",
   forwarded: "전달됨",
+  transferred: "이동 대상에 저장됨",
+  taken_back: "이동에서 되돌아옴",
   cycle: "순환 경로",
   target_refused: "대상이 거절함",
   abandoned: "포기됨",

@@ -1,115 +1,120 @@
-"""Finds out how many of the messages that an operator moves are stored by a unique queue, and how many it drops.
+"""Brings the messages of a move or a redrive to their targets, and counts what has become of them.
 
-They travel through the outbox of their source, after the request's command. The target counts the duplicates of each
-source in its replicated state, so neither a failover nor the duplicates of its publishers change the result.
+Only those that the target has room for leave the source. They travel through its outbox, and the target decides again
+when they arrive, because publishers may have filled it meanwhile. The source takes back what it then refuses.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final, NamedTuple
+from typing import Final
 
-from node.broker.metadata.records import NO_MOVE, QueueRecord
-from node.broker.queues import commands
-from node.broker.queues.state.waiting_letters import LineKind
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues.move_room import Misfit, has_length_limit, takes_every_move
 from node.broker.version import Capability
 from node.management.api.request import ApiRequest
+from node.management.api.resources.messages.move_queries import Progress, progress_of, room_for
+from node.management.api.resources.messages.search import FoundMessage
 from node.management.interfaces import UnansweredError
-from node.management.stats.shard_queries import ShardQuery
-from node.management.view.node import NodeView
 
-WAIT_S_MAX: Final = 10.0
-"""For all targets of one request. One that is full may keep the messages waiting for any time."""
-POLL_S: Final = 0.02
+STALL_S_MAX: Final = 10.0
+"""A request stops waiting for its messages when none has arrived for so long."""
+WAIT_S_MAX: Final = 40.0
+"""It also does after so long in all, before its client gives up."""
+POLL_S: Final = 0.005
 
+_FIELD_BY_MISFIT: Final = {
+    Misfit.FULL: "no_room",
+    Misfit.DUPLICATE: "duplicates",
+    Misfit.EXPIRES: "would_expire",
+}
 
-class ForwardingCounts(ShardQuery, about="forwarding_counts"):
-    """The row is a `_Counts`. There is none if the shard lacks the queue."""
-
-    uid: int
-    source_uid: int
-
-
-class _Counts(NamedTuple):
-    """The first number in a queue's outbox, the next one that it will give, and its duplicates from `source_uid`."""
-
-    first_number: int
-    next_number: int
-    duplicates: int
-
-
-async def answer_forwarding_counts(view: NodeView, query: ForwardingCounts) -> AsyncIterator[list[Any]]:
-    (group,) = query.shards
-    if (machine := view.shards.get(group)) is None:
-        yield [[]]
-    elif (queue := machine.stored_queues().get(query.uid)) is None:
-        yield [[group]]
-    else:
-        outbox, window = queue.outbox, queue.sources.get(query.source_uid)
-        waiting = outbox.waiting.lines if outbox.waiting is not None else {}
-        moved = [line.head[0] for key, line in waiting.items() if key.kind is LineKind.MOVED]
-        first_number = min([outbox.first_due_number, *moved])
-        yield [[group], [first_number, outbox.next_number, window.duplicates if window else 0]]
+Send = Callable[[list[FoundMessage]], Awaitable[int]]
+"""Takes messages from the source for a target. Returns how many of them it still had."""
 
 
 class Arrivals:
-    """What has become of the messages that one request takes from a queue.
+    """Of one request.
+
+    Args:
+        closed: the uids of the targets that get no more, because earlier messages of the selection have not fitted.
 
     Attributes:
-        stored: those that a unique queue has stored, and all for other queues, which drop none.
-        fields: for the response. It is empty unless a target is unique.
+        stored: the messages that their targets have.
+        fields: for the response: those that stay in the source, by reason, and `pending`, whose fate is not known yet.
     """
 
-    def __init__(self, request: ApiRequest, source: QueueRecord) -> None:
+    def __init__(self, request: ApiRequest, source: QueueRecord, closed: Sequence[int] = ()) -> None:
         self._request = request
         self._source = source
-        self._ends_s = 0.0
+        self._ends_s = asyncio.get_running_loop().time() + WAIT_S_MAX
+        self.closed = list(closed)
         self.stored = 0
-        self.fields: dict[str, int] = {}
+        self.fields: Counter[str] = Counter()
 
     @property
     def taken(self) -> int:
-        return self.stored + sum(self.fields.values())
+        """Those that have left the source."""
+        return self.stored + self.fields["pending"]
 
-    async def follow(self, target: QueueRecord, send: Callable[[], Awaitable[int]]) -> None:
-        """`send` takes messages from the source for a target, and returns their number."""
-        if not (target.settings.is_unique and self._request.metadata.version >= Capability.DUPLICATE_COUNTS):
-            self.stored += await send()
+    async def fitting(self, target: QueueRecord, messages: list[FoundMessage]) -> list[FoundMessage]:
+        """Return those that the target has room for now, and count the others."""
+        misfits: Sequence[Misfit | None]
+        if target.uid in self.closed:
+            misfits = [Misfit.FULL] * len(messages)
+        elif takes_every_move(target.settings) or not messages:
+            return messages
+        else:
+            await self._request.require(Capability.LOSSLESS_MOVES)
+            misfits = await room_for(
+                self._request, target, [(each.record, each.size_bytes) for each in messages]
+            )
+        self.fields.update([_FIELD_BY_MISFIT[each] for each in misfits if each is not None])
+        if Misfit.FULL in misfits:
+            self._close(target)
+        return [each for each, misfit in zip(messages, misfits, strict=True) if misfit is None]
+
+    async def move(self, target: QueueRecord, messages: list[FoundMessage], send: Send) -> None:
+        """Send those that fit, and wait until the target has answered for them."""
+        if not (fitting := await self.fitting(target, messages)):
             return
-        before = await self._count_duplicates(target)
-        pending = taken = await send()
-        duplicates = 0
-        with suppress(UnansweredError):  # the messages have left, so the request has not failed
-            left = await self._await_outbox(taken)
-            duplicates = min(max(await self._count_duplicates(target) - before, 0), taken - left)
-            pending = left
-        self.stored += taken - duplicates - pending
-        for name, count in (("duplicates", duplicates), ("pending", pending)):
-            self.fields[name] = self.fields.get(name, 0) + count
+        if self._request.metadata.version < Capability.LOSSLESS_MOVES:
+            self.stored += await send(fitting)
+            return
+        before = await progress_of(self._request, self._source)
+        sent = await send(fitting)
+        pending, taken_back = await self._await_answers(before, sent)
+        self.stored += sent - pending - taken_back
+        reason = self._reason_of_refusal(target)
+        self.fields += Counter({"pending": pending, reason: taken_back})
+        if (pending or taken_back) and reason == "no_room":
+            self._close(target)
 
-    async def _await_outbox(self, count: int) -> int:
-        """Wait until the source has forwarded what it has now. Returns how many of the last `count` it still has."""
-        loop = asyncio.get_running_loop()
-        self._ends_s = self._ends_s or loop.time() + WAIT_S_MAX
-        counts = await self._query(self._source)
-        end = counts.next_number
-        while count and counts.first_number < end and loop.time() < self._ends_s:
+    async def _await_answers(self, before: Progress, sent: int) -> tuple[int, int]:
+        """Returns how many of the messages are still in the outbox, and how many the source has taken back."""
+        clock = asyncio.get_running_loop().time
+        pending, taken_back, end, advanced_s, first_number = sent, 0, 0, clock(), 0
+        while pending:
+            with suppress(UnansweredError):  # the messages have left, so the request has not failed
+                now = await progress_of(self._request, self._source)
+                end = end or max(now.next_number, before.next_number + sent)  # a replica may lag
+                pending = min(max(end - now.first_number, 0), sent)
+                taken_back = min(max(now.taken_back - before.taken_back, 0), sent - pending)
+                if now.first_number > first_number:
+                    first_number, advanced_s = now.first_number, clock()
+            if not pending or clock() >= min(advanced_s + STALL_S_MAX, self._ends_s):
+                break
             await asyncio.sleep(POLL_S)
-            counts = await self._query(self._source)
-        return min(max(end - counts.first_number, 0), count)
+        return pending, taken_back
 
-    async def _count_duplicates(self, target: QueueRecord) -> int:
-        """A replica may lag behind the node that forwards, so it must catch up first."""
-        group = self._group_of(target)
-        await self._request.node.changes.run(lambda task: task.ask(group, commands.sync_point))
-        return (await self._query(target)).duplicates
+    def _reason_of_refusal(self, target: QueueRecord) -> str:
+        """The field for messages that the target has refused although it had room when they left."""
+        present = self._request.metadata.topology.queue_by_uid(target.uid)
+        if present is not None and has_length_limit(present.settings):
+            return "no_room"
+        return "duplicates" if present is not None and present.settings.is_unique else "left"
 
-    async def _query(self, queue: QueueRecord) -> _Counts:
-        query = ForwardingCounts([self._group_of(queue)], queue.uid, self._source.uid)
-        rows = await self._request.node.stats.query_shard(query)
-        if not rows and self._request.metadata.moves.last(queue.uid) is not NO_MOVE:
-            raise UnansweredError(f"queue '{queue.name}' is moving to another shard: try again")
-        return _Counts(*rows[0]) if rows else _Counts(0, 0, 0)  # a shard creates a queue at its first use
-
-    def _group_of(self, queue: QueueRecord) -> int:
-        return (self._request.metadata.topology.queue_by_uid(queue.uid) or queue).group
+    def _close(self, target: QueueRecord) -> None:
+        if target.uid not in self.closed:
+            self.closed.append(target.uid)

@@ -4,7 +4,12 @@ from typing import Any, Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
-from node.broker.queues.state.books import EXITS_FROM_OUTBOX, EXITS_FROM_QUEUE, EXITS_TO_OUTBOX, LOSS_EXITS
+from node.broker.queues.state.books import (
+    DEAD_LETTERED_EXITS,
+    EXITS_FROM_OUTBOX,
+    EXITS_FROM_QUEUE,
+    LOSS_EXITS,
+)
 from node.management.queries import read_row
 from node.management.stats.replicas import QueueStats
 
@@ -31,7 +36,7 @@ def show_books(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str,
         "replayed": books.replayed,
         "waiting": books.waiting,
         "left": books.by_reason(EXITS_FROM_QUEUE),
-        "dead_lettered": books.by_reason(EXITS_TO_OUTBOX),
+        "dead_lettered": books.by_reason(DEAD_LETTERED_EXITS),
         "outbox": {
             "opening": books.opening_outbox,
             "waiting": books.in_outbox,

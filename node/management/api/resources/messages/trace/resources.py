@@ -243,8 +243,6 @@ class _Visibility:
                 name: details[name] for name in details.keys() - {"user", "connection", "consumer", "error"}
             }
             details |= {"error": "the publisher was told why"} if "error" in note.details else {}
-        if note.event == "moved":
-            details.pop("dead_lettered", None)
         return {
             "at_ms": note.at_ms,
             "event": note.event,

@@ -27,6 +27,7 @@ _EVENTS: Final = {
     "removed": "removed by an operator",
     "deleted": "deleted with its queue",
     "moved": "moved to another queue",
+    "taken_back": "taken back: the target of its move has not stored it",
     "dead_letter_unroutable": "unroutable as a dead letter, and dropped",
     "dead_letter_cycle": "dropped as a dead letter that went in a cycle",
     "dead_letter_refused": "refused as a dead letter by a full queue",

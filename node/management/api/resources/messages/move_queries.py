@@ -1,0 +1,137 @@
+"""What a move asks of replicas: which of its messages the target has room for, and how far the source has sent them."""
+
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, NamedTuple
+
+from node.broker.metadata.records import NO_MOVE, QueueRecord
+from node.broker.queues import commands
+from node.broker.queues.handlers.uniqueness import read_digests
+from node.broker.queues.move_room import Misfit, MoveRoom
+from node.broker.queues.state.books import Exit
+from node.broker.queues.state.outbox import DeadLetterOutbox
+from node.broker.queues.state.runs import PLAIN_TRAITS
+from node.broker.queues.state.waiting_letters import LineKind
+from node.management.api.request import ApiRequest
+from node.management.interfaces import UnansweredError
+from node.management.stats.shard_queries import ShardQuery
+from node.management.view.node import NodeView
+from node.message.records import Record, stored_form
+from node.system.cooperative import yield_if_due
+
+
+class QueueRoom(ShardQuery, about="queue_room"):
+    """`messages` have the bytes of their bodies and of the rest, and the digests of their unique ids in hex.
+
+    The row has a `Misfit` or None for each, up to the first that finds the queue full.
+    """
+
+    uid: int
+    messages: list[tuple[int, int, str]]
+
+
+class MoveProgress(ShardQuery, about="move_progress"):
+    """The row is a `Progress`."""
+
+    uid: int
+
+
+class ForwardingCounts(ShardQuery, about="forwarding_counts"):
+    """Only a node of release 1.2 asks this: the first two numbers of a `Progress`, and the duplicates of a source."""
+
+    uid: int
+    source_uid: int
+
+
+class Progress(NamedTuple):
+    """The first number in a queue's outbox, the next one that it will give, and how many messages it has taken back."""
+
+    first_number: int = 0
+    next_number: int = 0
+    taken_back: int = 0
+
+
+async def room_for(
+    request: ApiRequest, target: QueueRecord, messages: Sequence[tuple[Record, int]]
+) -> list[Misfit | None]:
+    """Why a queue would not store each message now, or None. A message comes with the size of its whole body.
+
+    None overtakes one that finds the queue full. Raises UnansweredError.
+    """
+    offered = []
+    for record, body_bytes in messages:
+        head = stored_form(record._replace(body=b""))
+        offered.append(
+            (body_bytes, len(head), _unique_id_of(head).hex() if target.settings.is_unique else "")
+        )
+        await yield_if_due()
+    row = await _query(request, target, QueueRoom([_group_of(request, target)], target.uid, offered))
+    if row is None:  # the target itself will decide
+        return [None] * len(messages)
+    misfits = [Misfit(each) if each else None for each in row]
+    return misfits + [Misfit.FULL] * (len(messages) - len(misfits))
+
+
+def _unique_id_of(packed: bytes) -> bytes:
+    command = b"".join(commands.enqueue(0, b"", 1, [packed]))
+    return read_digests(command, (0, 0, 0, 1, 0, 0, PLAIN_TRAITS))[0]
+
+
+async def progress_of(request: ApiRequest, source: QueueRecord) -> Progress:
+    """Raises UnansweredError."""
+    return Progress(
+        *await _query(request, source, MoveProgress([_group_of(request, source)], source.uid)) or ()
+    )
+
+
+async def _query(request: ApiRequest, queue: QueueRecord, query: ShardQuery) -> list[Any] | None:
+    """None: the shard lacks the queue, which it creates at its first use."""
+    rows = await request.node.stats.query_shard(query)
+    if not rows and request.metadata.moves.last(queue.uid) is not NO_MOVE:
+        raise UnansweredError(f"queue '{queue.name}' is moving to another shard: try again")
+    return rows[0] if rows else None
+
+
+def _group_of(request: ApiRequest, queue: QueueRecord) -> int:
+    return (request.metadata.topology.queue_by_uid(queue.uid) or queue).group
+
+
+async def answer_room(view: NodeView, query: QueueRoom) -> AsyncIterator[list[Any]]:
+    (group,) = query.shards
+    if (machine := view.shards.get(group)) is None:
+        yield [[]]
+    elif (queue := machine.stored_queues().get(query.uid)) is None:
+        yield [[group]]
+    else:
+        room, misfits = MoveRoom(queue, view.log_time(group)), []
+        for body_bytes, head_bytes, digest in query.messages:
+            misfit = room.take(
+                body_bytes=body_bytes,
+                head_bytes=head_bytes,
+                unique_id=bytes.fromhex(digest),
+                is_delayed=False,
+            )
+            misfits.append(misfit and misfit.value)
+            if misfit is Misfit.FULL:
+                break
+            await yield_if_due()
+        yield [[group], misfits]
+
+
+async def answer_progress(view: NodeView, query: MoveProgress | ForwardingCounts) -> AsyncIterator[list[Any]]:
+    (group,) = query.shards
+    if (machine := view.shards.get(group)) is None:
+        yield [[]]
+    elif (queue := machine.stored_queues().get(query.uid)) is None:
+        yield [[group]]
+    else:
+        count = queue.books.left.get(Exit.TAKEN_BACK, 0)
+        if isinstance(query, ForwardingCounts):
+            count = queue.sources[query.source_uid].duplicates if query.source_uid in queue.sources else 0
+        yield [[group], [_first_number(queue.outbox), queue.outbox.next_number, count]]
+
+
+def _first_number(outbox: DeadLetterOutbox) -> int:
+    """Dead letters that wait hold up no move."""
+    waiting = outbox.waiting.lines if outbox.waiting is not None else {}
+    moved = [line.head[0] for key, line in waiting.items() if key.kind is LineKind.MOVED]
+    return min([outbox.first_due_number, *moved])
