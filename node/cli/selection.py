@@ -17,7 +17,7 @@ from node.cli.quantities import duration_s
 
 PAGE_MESSAGES_MAX = 10_000
 """Messages that one request asks for. The API may take fewer."""
-ALSO_TAKEN = ("duplicates", "pending")
+ALSO_TAKEN = ("pending",)
 """The numbers of a response that count more messages that have left the queue. All others count such as stay."""
 BOUND_MARK = "~"
 """A cursor has it once the whole cluster knows release 1.3."""

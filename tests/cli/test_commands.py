@@ -188,17 +188,18 @@ def test_messages_are_moved_until_none_is_left(peer: type[Peer], capsys: pytest.
     assert capsys.readouterr().out == "6 messages moved from dead to orders\n"
 
 
-def test_move_tells_what_a_unique_queue_has_dropped(
-    peer: type[Peer], capsys: pytest.CaptureFixture[str]
-) -> None:
-    answer = {"moved": 2, "duplicates": 7, "pending": 1, "unreadable": 0, "next": "2.1"}
+def test_move_tells_why_messages_stay(peer: type[Peer], capsys: pytest.CaptureFixture[str]) -> None:
+    answer = {"moved": 2, "duplicates": 7, "no_room": 90, "pending": 1, "unreadable": 0, "next": None}
     peer.responses = [(200, json.dumps(answer))]
-    assert main(["move", "dead", "--to", "jobs", "--all", "--count", "10"]) == 0
-    assert capsys.readouterr().out.splitlines() == [
-        "2 messages moved from dead to jobs",
-        "7 duplicates dropped: jobs had a message with the same x-deduplication-header",
-        "1 message on the way: jobs will drop those that are duplicates",
-    ]
+    assert main(["move", "dead", "--to", "jobs", "--all", "--count", "10"]) == 1
+    out, err = capsys.readouterr()
+    assert out == "2 messages moved from dead to jobs\n"
+    for reason in (
+        "7 without room in jobs",
+        "7 with an x-deduplication-header",
+        "1 message still on the way",
+    ):
+        assert reason in err
 
 
 @pytest.mark.parametrize(

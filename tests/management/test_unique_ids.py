@@ -1,5 +1,6 @@
 """What an operator sees of unique jobs."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from tests.management.api.simulated import SimulatedApi, apis_of
@@ -27,7 +28,7 @@ def test_a_backlog_gets_its_ids_when_deduplication_is_switched_on() -> None:
 UNIQUE = {"x-message-deduplication": True}
 
 
-def with_jobs(jobs: str, **queues: dict[str, Any]) -> tuple[SimCluster, SimulatedApi]:
+def with_jobs(jobs: Iterable[str], **queues: dict[str, Any]) -> tuple[SimCluster, SimulatedApi]:
     """Each queue is in a shard of its own, and the first has the jobs."""
     cluster = started()
     for node, (name, arguments) in enumerate(queues.items(), 1):
@@ -43,7 +44,7 @@ def with_jobs(jobs: str, **queues: dict[str, Any]) -> tuple[SimCluster, Simulate
 def move(api: SimulatedApi, **more: int) -> tuple[int, int, int]:
     answer = api("POST", "queues/%2F/old/messages/move", {"all": True, "to": "q", **more}).json
     assert "moved" in answer, answer
-    return answer["moved"], answer["duplicates"], answer["pending"]
+    return answer["moved"], answer.get("duplicates", 0), answer.get("no_room", 0)
 
 
 def test_a_move_counts_the_duplicates_of_its_own_messages() -> None:
@@ -52,19 +53,18 @@ def test_a_move_counts_the_duplicates_of_its_own_messages() -> None:
     for _ in range(500):
         submit_job(publisher, "q", "z")
     publisher.flush()
-    assert move(api, limit=10) == (2, 8, 0)
-    assert move(api) == (1, 1, 0)
-    assert move(api) == (0, 0, 0)
+    assert move(api) == (3, 9, 0)
+    assert move(api) == (0, 9, 0)
 
 
-def test_a_move_tells_of_messages_that_wait_for_a_full_unique_queue() -> None:
+def test_a_move_leaves_what_a_full_unique_queue_has_no_room_for() -> None:
     _, api = with_jobs("abc", old={}, q=UNIQUE | {"x-max-length": 1, "x-overflow": "reject-publish"})
     assert move(api, limit=1) == (1, 0, 0)
     assert move(api) == (0, 0, 2)
 
 
 def test_a_move_counts_each_duplicate_once_if_the_forwarding_node_dies() -> None:
-    cluster, api = with_jobs("ab" * 600, old={}, q=UNIQUE)
+    cluster, api = with_jobs([f"{number}" for number in range(600)] * 2, old={}, q=UNIQUE)
     core = cluster.cores[2]
     source, target = (core.metadata.topology.queue("/", name) for name in ("old", "q"))
     forwarder = known_leader(core, source.group)
@@ -76,7 +76,7 @@ def test_a_move_counts_each_duplicate_once_if_the_forwarding_node_dies() -> None
             cluster.world.after(1, crash_at_first_arrival)
 
     crash_at_first_arrival()
-    assert move(api) == (2, 1198, 0)
+    assert move(api) == (600, 600, 0)
     assert forwarder not in cluster.running()
 
 

@@ -50,6 +50,10 @@ class MoveRoom:
         if settings.bytes_max >= 0:
             self._body_bytes = settings.bytes_max - queue.ready_bytes
 
+    def reserve(self, count: int, body_bytes: int) -> None:
+        self._count -= count
+        self._body_bytes -= body_bytes
+
     def take(self, *, body_bytes: int, head_bytes: int, unique_id: bytes, is_delayed: bool) -> Misfit | None:
         """Count the next message, or say why it does not fit. `unique_id` is a digest, and empty if there is none."""
         if _drops_on_arrival(self._queue.settings):

@@ -2,6 +2,7 @@
 
 import argparse
 from collections import Counter
+from collections.abc import Iterator
 from typing import Any
 
 from node.cli.api_client import ApiClient
@@ -15,6 +16,10 @@ WHY_LEFT = {
     "unacked": "held by consumers: close their connections, and repeat the command",
     "delayed": "delayed: moving those needs release 1.3 on all nodes",
     "left": "without a queue to go back to: send them elsewhere with warren move",
+    "no_room": "without room in {target}: consume from it or raise its length limit, and repeat the command",
+    "duplicates": "with an x-deduplication-header that is in {target} already: remove them, or try again later",
+    "would_expire": "that would expire at once in {target}: raise its message-ttl, and repeat the command",
+    "target_gone": "that came back, because {target} was deleted",
     "unreadable": "unreadable for now: repeat the command when warren status shows no repair",
 }
 """By the number of the API that counts selected messages that stay in their queue."""
@@ -96,11 +101,22 @@ def _change(
             _print_done(options, totals, done=done, what=what, prefix="at least " if is_open else "")
         raise
     _print_done(options, totals, done=done, what=what)
-    if reasons := [f"{totals[name]} {why}" for name, why in WHY_LEFT.items() if totals[name]]:
+    if problems := list(_describe_undone(options, totals, done=done)):
+        raise RequestError("; ".join(problems))
+
+
+def _describe_undone(options: argparse.Namespace, totals: Counter[str], *, done: str) -> Iterator[str]:
+    target = options.to if done == "moved" else "their queue"
+    if options.count:  # the pages behind a full queue have counted all that match
+        totals["no_room"] = min(totals["no_room"], options.count - totals[done] - totals["pending"])
+    if reasons := [
+        f"{totals[name]} {why.format(target=target)}" for name, why in WHY_LEFT.items() if totals[name]
+    ]:
         left = format_count(sum([totals[name] for name in WHY_LEFT]), "selected message", "d")
-        raise RequestError(
-            f"{left} {'would be ' if options.dry_run else ''}left in {options.queue}: {'; '.join(reasons)}"
-        )
+        yield f"{left} {'would be ' if options.dry_run else ''}left in {options.queue}: {'; '.join(reasons)}"
+    if totals["pending"]:
+        pending = format_count(totals["pending"], "message", "d")
+        yield f"{pending} still on the way to {target}: any that it cannot store will return to {options.queue}"
 
 
 def _print_done(
@@ -110,12 +126,3 @@ def _print_done(
     if done == "rescheduled":
         messages += f" of {options.queue}"
     print_line(f"{prefix}{messages} {'would be ' if options.dry_run else ''}{what}")
-    target = options.to if done == "moved" else "their queue"
-    # Only a unique queue leads to these.
-    if duplicates := totals["duplicates"]:
-        dropped = format_count(duplicates, "duplicate", "d")
-        print_line(f"{dropped} dropped: {target} had a message with the same x-deduplication-header")
-    if pending := totals["pending"]:
-        print_line(
-            f"{format_count(pending, 'message', 'd')} on the way: {target} will drop those that are duplicates"
-        )

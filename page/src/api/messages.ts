@@ -72,11 +72,12 @@ export type MessageAction =
   | { do: "reschedule"; deliver_at_ms: number };
 
 const DONE = { delete: "deleted", move: "moved", redrive: "redriven", reschedule: "rescheduled" } as const;
+const REFUSALS = ["no_room", "duplicates", "would_expire", "target_gone"];
 
-/** How many messages were changed. A unique queue has dropped `duplicates`, and has yet to get `pending`. */
+/** How many messages were changed. The target of a move has not stored `refused`, and has yet to answer for `pending`. */
 export interface ActionResult {
   done: number;
-  duplicates: number;
+  refused: number;
   pending: number;
 }
 
@@ -90,14 +91,14 @@ export async function change(
 ): Promise<ActionResult> {
   const { do: name, ...params } = action;
   const selector = "ids" in selection ? selection : { ...toQuery(selection.filters), all: true };
-  const result = { done: 0, duplicates: 0, pending: 0 };
+  const result = { done: 0, refused: 0, pending: 0 };
   let from: string | undefined;
   do {
     const answer: Record<string, number> & { next: string | null } = await request(
       ["queues", ...queue, "messages", name], { method: "POST", body: { ...params, ...selector, from } },
     );
     result.done += answer[DONE[name]] ?? 0;
-    result.duplicates += answer.duplicates ?? 0;
+    for (const reason of REFUSALS) result.refused += answer[reason] ?? 0;
     result.pending += answer.pending ?? 0;
     from = answer.next ?? undefined;
     onProgress(result);

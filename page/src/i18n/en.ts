@@ -302,8 +302,8 @@ export const en = {
       redrive: (n: string) => `Messages redriven: ${n}. Those without a source queue stay.`,
       reschedule: (n: string) => `Messages rescheduled: ${n}.`,
     },
-    duplicates: (n: string) => `Dropped as duplicates by the unique queue: ${n}.`,
-    pending: (n: string) => `Still on the way, and dropped if they are duplicates: ${n}.`,
+    refused: (n: string) => `Left here, because their target is full, has the same jobs, or cannot keep them: ${n}.`,
+    pending: (n: string) => `Still on the way: ${n}. Those that their target cannot store will return.`,
   },
   publish: {
     title: "Publish a message",

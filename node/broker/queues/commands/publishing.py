@@ -306,7 +306,7 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         at = reader.offset
     move = None
     if fixed[4] >= _MOVE_BIT:
-        move = Move(*FieldReader(data, at, stop).fixed(_MOVE_STRUCT))
+        move = Move._make(FieldReader(data, at, stop).fixed(_MOVE_STRUCT))
         fixed, at = (*fixed[:4], fixed[4] - _MOVE_BIT, *fixed[5:]), at + _MOVE_STRUCT.size
     return (
         request_id,

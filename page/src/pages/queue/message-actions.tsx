@@ -23,9 +23,9 @@ export function MessageActions({ queue, selection, number, canMove, canReschedul
   const [isBusy, setBusy] = useState(false);
 
   async function perform(action: MessageAction) {
-    const showProgress = ({ done, duplicates, pending }: ActionResult) => setStatus([
+    const showProgress = ({ done, refused, pending }: ActionResult) => setStatus([
       texts.done[action.do](count(done)),
-      ...(duplicates ? [texts.duplicates(count(duplicates))] : []),
+      ...(refused ? [texts.refused(count(refused))] : []),
       ...(pending ? [texts.pending(count(pending))] : []),
     ].join(" "));
     setConfirming(false);

@@ -2,20 +2,25 @@
 
 Only those that the target has room for leave the source. They travel through its outbox, and the target decides again
 when they arrive, because publishers may have filled it meanwhile. The source takes back what it then refuses.
+
+Once a target is full, it gets no later message of the selection, which would overtake those that stay. The cursor
+carries that from one request to the next.
 """
 
 import asyncio
-from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.move_room import Misfit, has_length_limit, takes_every_move
 from node.broker.version import Capability
+from node.management.api import errors
+from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
-from node.management.api.resources.messages.move_queries import Progress, progress_of, room_for
-from node.management.api.resources.messages.search import FoundMessage
+from node.management.api.resources.messages.move_queries import Load, Progress, progress_of, room_for
+from node.management.api.resources.messages.search import NUMBER_DIGITS_MAX, FoundMessage
+from node.management.api.resources.messages.selection import SelectedPage, Selection
 from node.management.interfaces import UnansweredError
 
 STALL_S_MAX: Final = 10.0
@@ -23,61 +28,71 @@ STALL_S_MAX: Final = 10.0
 WAIT_S_MAX: Final = 40.0
 """It also does after so long in all, before its client gives up."""
 POLL_S: Final = 0.005
+CURSOR_LOAD_SEPARATOR: Final = "@"
+"""In a cursor, the uid of a target and its `Load` follow this."""
 
+FILLED: Final = Load(1 << 62, 0)
+"""The load of a target that has been found full."""
 _FIELD_BY_MISFIT: Final = {
     Misfit.FULL: "no_room",
     Misfit.DUPLICATE: "duplicates",
     Misfit.EXPIRES: "would_expire",
 }
 
+S = TypeVar("S", bound=Selection)
 Send = Callable[[list[FoundMessage]], Awaitable[int]]
 """Takes messages from the source for a target. Returns how many of them it still had."""
 
 
-class Arrivals:
-    """Of one request.
+def split_loads(body: S) -> tuple[S, dict[int, Load]]:
+    """The selection with its own cursor, and by uid what earlier pages have left before each target. Raises 400."""
+    if not body.cursor:
+        return body, {}
+    cursor, *texts = body.cursor.split(CURSOR_LOAD_SEPARATOR)
+    loads = {}
+    for numbers in [text.split(".") for text in texts]:
+        if len(numbers) != 1 + len(Load._fields) or not all(
+            is_number(each, NUMBER_DIGITS_MAX) for each in numbers
+        ):
+            raise errors.bad_request("from must be the next of an earlier response")
+        uid, count, size_bytes = map(int, numbers)
+        loads[uid] = Load(min(count, FILLED.messages), min(size_bytes, FILLED.messages))
+    return body.model_copy(update={"cursor": cursor}), loads
 
-    Args:
-        closed: the uids of the targets that get no more, because earlier messages of the selection have not fitted.
+
+class Arrivals:
+    """Of one page. It notes there which messages stay, and why.
 
     Attributes:
-        stored: the messages that their targets have.
-        fields: for the response: those that stay in the source, by reason, and `pending`, whose fate is not known yet.
+        stored: the messages that their targets have, or in a dry run would have.
+        pending: those that have left the source, and for which their target has not answered.
     """
 
-    def __init__(self, request: ApiRequest, source: QueueRecord, closed: Sequence[int] = ()) -> None:
+    def __init__(
+        self,
+        request: ApiRequest,
+        source: QueueRecord,
+        page: SelectedPage,
+        loads: dict[int, Load],
+    ) -> None:
         self._request = request
         self._source = source
+        self._page = page
+        self._loads = loads
         self._ends_s = asyncio.get_running_loop().time() + WAIT_S_MAX
-        self.closed = list(closed)
-        self.stored = 0
-        self.fields: Counter[str] = Counter()
+        self.stored = self.pending = 0
 
-    @property
-    def taken(self) -> int:
-        """Those that have left the source."""
-        return self.stored + self.fields["pending"]
-
-    async def fitting(self, target: QueueRecord, messages: list[FoundMessage]) -> list[FoundMessage]:
-        """Return those that the target has room for now, and count the others."""
-        misfits: Sequence[Misfit | None]
-        if target.uid in self.closed:
-            misfits = [Misfit.FULL] * len(messages)
-        elif takes_every_move(target.settings) or not messages:
-            return messages
-        else:
-            await self._request.require(Capability.LOSSLESS_MOVES)
-            misfits = await room_for(
-                self._request, target, [(each.record, each.size_bytes) for each in messages]
-            )
-        self.fields.update([_FIELD_BY_MISFIT[each] for each in misfits if each is not None])
-        if Misfit.FULL in misfits:
-            self._close(target)
-        return [each for each, misfit in zip(messages, misfits, strict=True) if misfit is None]
+    async def count(self, target: QueueRecord, messages: list[FoundMessage]) -> None:
+        """The dry run of `move`. What would fit takes room from the later pages."""
+        fitting, load = await self._fitting(target, messages), self._loads.get(target.uid, Load())
+        self.stored += len(fitting)
+        if has_length_limit(target.settings) and load != FILLED:
+            size_bytes = sum([each.size_bytes for each in fitting])
+            self._loads[target.uid] = Load(load.messages + len(fitting), load.size_bytes + size_bytes)
 
     async def move(self, target: QueueRecord, messages: list[FoundMessage], send: Send) -> None:
         """Send those that fit, and wait until the target has answered for them."""
-        if not (fitting := await self.fitting(target, messages)):
+        if not (fitting := await self._fitting(target, messages)):
             return
         if self._request.metadata.version < Capability.LOSSLESS_MOVES:
             self.stored += await send(fitting)
@@ -86,15 +101,53 @@ class Arrivals:
         sent = await send(fitting)
         pending, taken_back = await self._await_answers(before, sent)
         self.stored += sent - pending - taken_back
-        reason = self._reason_of_refusal(target)
-        self.fields += Counter({"pending": pending, reason: taken_back})
-        if (pending or taken_back) and reason == "no_room":
-            self._close(target)
+        self.pending += pending
+        present = self._request.metadata.topology.queue_by_uid(target.uid)
+        refused = fitting[len(fitting) - taken_back :]
+        if present is None:
+            self._page.add_left("target_gone", self._page.count_final(refused))
+        elif not has_length_limit(present.settings):
+            self._leave(target, refused, Misfit.DUPLICATE if present.settings.is_unique else Misfit.EXPIRES)
+        elif refused or pending:
+            self._leave(target, refused, Misfit.FULL)
+
+    def fields(self) -> dict[str, Any]:
+        """The fields of the response, but for the count of the stored messages."""
+        page = self._page
+        if page.rest["next"] is not None:
+            for uid, load in self._loads.items():
+                page.rest["next"] += f"{CURSOR_LOAD_SEPARATOR}{uid}.{load.messages}.{load.size_bytes}"
+        return page.rest | ({"pending": self.pending} if self.pending else {})
+
+    async def _fitting(self, target: QueueRecord, messages: list[FoundMessage]) -> list[FoundMessage]:
+        """Return those that the target has room for now, and leave the others."""
+        misfits: Sequence[Misfit | None]
+        if (load := self._loads.get(target.uid, Load())) == FILLED:
+            misfits = [Misfit.FULL] * len(messages)
+        elif takes_every_move(target.settings) or not messages:
+            return messages
+        else:
+            await self._request.require(Capability.LOSSLESS_MOVES)
+            offered = [(each.record, each.size_bytes) for each in messages]
+            misfits = await room_for(self._request, target, offered, ahead=load)
+        by_misfit: dict[Misfit | None, list[FoundMessage]] = {}
+        for each, misfit in zip(messages, misfits, strict=True):
+            by_misfit.setdefault(misfit, []).append(each)
+        for misfit, left in by_misfit.items():
+            if misfit is not None:
+                self._leave(target, left, misfit)
+        return by_misfit.get(None, [])
+
+    def _leave(self, target: QueueRecord, messages: list[FoundMessage], misfit: Misfit) -> None:
+        if misfit is Misfit.FULL:
+            self._loads[target.uid] = FILLED
+        self._page.add_left(_FIELD_BY_MISFIT[misfit], self._page.count_final(messages))
 
     async def _await_answers(self, before: Progress, sent: int) -> tuple[int, int]:
         """Returns how many of the messages are still in the outbox, and how many the source has taken back."""
         clock = asyncio.get_running_loop().time
-        pending, taken_back, end, advanced_s, first_number = sent, 0, 0, clock(), 0
+        pending, taken_back = sent, 0
+        end, first_number, advanced_s = 0, 0, clock()
         while pending:
             with suppress(UnansweredError):  # the messages have left, so the request has not failed
                 now = await progress_of(self._request, self._source)
@@ -107,14 +160,3 @@ class Arrivals:
                 break
             await asyncio.sleep(POLL_S)
         return pending, taken_back
-
-    def _reason_of_refusal(self, target: QueueRecord) -> str:
-        """The field for messages that the target has refused although it had room when they left."""
-        present = self._request.metadata.topology.queue_by_uid(target.uid)
-        if present is not None and has_length_limit(present.settings):
-            return "no_room"
-        return "duplicates" if present is not None and present.settings.is_unique else "left"
-
-    def _close(self, target: QueueRecord) -> None:
-        if target.uid not in self.closed:
-            self.closed.append(target.uid)

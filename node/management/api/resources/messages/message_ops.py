@@ -5,6 +5,7 @@ it is atomic even if a node dies. The same request below `/api/dry-run` only cou
 """
 
 from functools import partial
+from http import HTTPStatus
 from typing import Any
 
 from node.broker.effects import Rejection
@@ -16,7 +17,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Milliseconds, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.arrivals import Arrivals
+from node.management.api.resources.messages.arrivals import FILLED, Arrivals, split_loads
 from node.management.api.resources.messages.browse import authorized_queue, change_messages
 from node.management.api.resources.messages.search import FoundMessage
 from node.management.api.resources.messages.selection import (
@@ -28,6 +29,7 @@ from node.management.api.resources.messages.selection import (
 )
 from node.management.interfaces import QueueMovedError, UnansweredError
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
+from node.system.cooperative import yield_if_due
 
 
 class MoveBody(Selection):
@@ -55,7 +57,8 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Move them `to` a queue of the same virtual host.
 
-        If that is unique, `duplicates` counts those that it has dropped, and `pending` those that have not arrived yet.
+        What that cannot store stays, and is counted as `no_room`, `duplicates`, `would_expire` or `target_gone`.
+        `pending` counts those that have left, and for which it has not answered yet.
         """
         return await _move(request, is_dry_run=False)
 
@@ -67,7 +70,7 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back.
 
-        `duplicates` and `pending` are as for a move.
+        The other numbers are as for a move.
         """
         return await _redrive(request, is_dry_run=False)
 
@@ -133,67 +136,69 @@ async def _delete(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
 
 
 async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
-    body = request.body(MoveBody)
+    body, loads = split_loads(request.body(MoveBody))
     record = await authorized_queue(request)
-    target = await authorized_queue(request, action="write", name=body.to)
+    target = await _target_of(request, body.to)
+    if target is None:
+        raise errors.ApiError(404, "Object Not Found", f"there is no queue {body.to!r} to move them to")
     if target.uid == record.uid:
         raise errors.bad_request("the messages are in this queue")
+    if loads.get(target.uid) == FILLED:  # the rest is only counted, so a low limit would only cost requests
+        body = body.model_copy(update={"limit": Selection.model_fields["limit"].default})
     page = await select(request, body, record, changeable=(MessageState.READY,), is_ordered=not is_dry_run)
+    arrivals = Arrivals(request, record, page, loads)
     if is_dry_run:
-        return {"moved": len(page.matches), **page.rest}
-    arrivals, to = Arrivals(request, record), f" to queue {body.to!r}"
-    send = partial(
-        _submit, request, record, page, page.matches, action=MessageAction.MOVE, value=target.uid, to=to
-    )
-    await arrivals.follow(target, send)
-    return {"moved": arrivals.stored, **arrivals.fields, **page.rest}
+        await arrivals.count(target, page.matches)
+    else:
+        to = f" to queue {body.to!r}"
+        send = partial(_submit, request, record, page, action=MessageAction.MOVE, value=target.uid, to=to)
+        await arrivals.move(target, page.matches, send)
+    return {"moved": arrivals.stored, **arrivals.fields()}
 
 
 async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
-    body, changeable = request.body(Selection), (MessageState.READY,)
-    page = await select(request, body, record, changeable=changeable, is_ordered=not is_dry_run)
+    body, loads = split_loads(request.body(Selection))
+    page = await select(request, body, record, changeable=(MessageState.READY,), is_ordered=not is_dry_run)
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
-        origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
+        origin = route_before_death(each.record.properties, record.name)
         by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
+        await yield_if_due()
     targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
-    left = 0
     for name, dead_letters in by_origin.items():
-        target = request.metadata.topology.queue(record.vhost, name)
-        if target is not None and not target.exclusive:
-            # All permissions are checked before anything is sent.
-            targets.append((await authorized_queue(request, action="write", name=name), dead_letters))
+        known = request.metadata.topology.queue(record.vhost, name)
+        # All permissions are checked before anything is sent.
+        if known is not None and not known.exclusive and (target := await _target_of(request, name)):
+            targets.append((target, dead_letters))
         else:
-            left += page.count_final(dead_letters)
-    if is_dry_run:
-        return {
-            "redriven": sum([len(dead_letters) for _, dead_letters in targets]),
-            "left": left,
-            **page.rest,
-        }
-    arrivals = Arrivals(request, record)
+            page.add_left("left", page.count_final(dead_letters))
+    arrivals = Arrivals(request, record, page, loads)
     for target, dead_letters in targets:
         to = f" back to queue {target.name!r}"
-        send = partial(
-            _submit,
-            request,
-            record,
-            page,
-            dead_letters,
-            action=MessageAction.REDRIVE,
-            value=target.uid,
-            to=to,
-        )
+        send = partial(_submit, request, record, page, action=MessageAction.REDRIVE, value=target.uid, to=to)
         try:
-            await arrivals.follow(target, send)
+            await (
+                arrivals.count(target, dead_letters)
+                if is_dry_run
+                else arrivals.move(target, dead_letters, send)
+            )
         except QueueMovedError:
-            if not arrivals.taken:
+            if not (arrivals.stored or arrivals.pending) or is_dry_run:
                 raise
             page.repeat()  # the caller learns what is done, and that there is more
-            left = 0
             break
-    return {"redriven": arrivals.stored, "left": left, **arrivals.fields, **page.rest}
+    return {"redriven": arrivals.stored, "left": 0, **arrivals.fields()}
+
+
+async def _target_of(request: ApiRequest, name: str) -> QueueRecord | None:
+    """None: there is no such queue. Raises AccessRefused unless the caller may write to it."""
+    try:
+        return await authorized_queue(request, action="write", name=name)
+    except errors.ApiError as error:
+        if error.status != HTTPStatus.NOT_FOUND:
+            raise
+        return None
 
 
 async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:

@@ -19,6 +19,13 @@ from node.message.records import Record, stored_form
 from node.system.cooperative import yield_if_due
 
 
+class Load(NamedTuple):
+    """Messages that count as stored in a queue, although they are not."""
+
+    messages: int = 0
+    size_bytes: int = 0
+
+
 class QueueRoom(ShardQuery, about="queue_room"):
     """`messages` have the bytes of their bodies and of the rest, and the digests of their unique ids in hex.
 
@@ -27,6 +34,7 @@ class QueueRoom(ShardQuery, about="queue_room"):
 
     uid: int
     messages: list[tuple[int, int, str]]
+    ahead: tuple[int, int]
 
 
 class MoveProgress(ShardQuery, about="move_progress"):
@@ -51,7 +59,11 @@ class Progress(NamedTuple):
 
 
 async def room_for(
-    request: ApiRequest, target: QueueRecord, messages: Sequence[tuple[Record, int]]
+    request: ApiRequest,
+    target: QueueRecord,
+    messages: Sequence[tuple[Record, int]],
+    *,
+    ahead: Load | None = None,
 ) -> list[Misfit | None]:
     """Why a queue would not store each message now, or None. A message comes with the size of its whole body.
 
@@ -64,7 +76,9 @@ async def room_for(
             (body_bytes, len(head), _unique_id_of(head).hex() if target.settings.is_unique else "")
         )
         await yield_if_due()
-    row = await _query(request, target, QueueRoom([_group_of(request, target)], target.uid, offered))
+    row = await _query(
+        request, target, QueueRoom([_group_of(request, target)], target.uid, offered, ahead or Load())
+    )
     if row is None:  # the target itself will decide
         return [None] * len(messages)
     misfits = [Misfit(each) if each else None for each in row]
@@ -103,6 +117,7 @@ async def answer_room(view: NodeView, query: QueueRoom) -> AsyncIterator[list[An
         yield [[group]]
     else:
         room, misfits = MoveRoom(queue, view.log_time(group)), []
+        room.reserve(*query.ahead)
         for body_bytes, head_bytes, digest in query.messages:
             misfit = room.take(
                 body_bytes=body_bytes,

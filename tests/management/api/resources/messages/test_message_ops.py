@@ -1,11 +1,15 @@
 """Messages are deleted, moved, redriven and rescheduled over HTTP, and nothing else happens to them."""
 
 import logging
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
 
 from node.broker.queues import commands
+from node.management.api.resources.messages import selection
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 
@@ -109,8 +113,8 @@ def test_message_is_moved_as_it_is(api: ApiDriver) -> None:
     assert texts(api) == ["a"]
 
 
-def test_move_drops_a_forged_x_death(api: ApiDriver) -> None:
-    """In its new queue it counts as a dead letter, whose x-death is trusted. This one would crash the node."""
+def test_move_does_not_vouch_for_a_forged_x_death(api: ApiDriver) -> None:
+    """A death continues the x-death of a dead letter. This one would crash the node."""
     publish(api, "a", queue="dead", **{"x-death": "?"})
     operate(api, "move", {"all": True, "to": "jobs"}, queue="dead")
     reject(api, 1)
@@ -133,19 +137,95 @@ def test_redrive_returns_a_dead_letter_to_its_origin(api: ApiDriver) -> None:
     assert (message["exchange"], message["routing_key"]) == ("amq.topic", "job.new")
 
 
-def test_moved_message_comes_back_if_its_target_is_gone(api: ApiDriver) -> None:
-    """The target refuses it at first, and then is deleted."""
-    api(
-        "PUT",
-        "queues/%2F/full",
-        {"durable": True, "arguments": {"x-max-length": 0, "x-overflow": "reject-publish"}},
+def death_in(queue: object, **changes: Any) -> dict[str, Any]:
+    return {"x-death": [{"queue": queue, "exchange": "", "routing-keys": ["old.key"], **changes}]}
+
+
+def test_redrive_follows_an_x_death_that_came_from_elsewhere(api: ApiDriver) -> None:
+    """As by a shovel or from a file. It outlasts a move."""
+    api("PUT", "queues/%2F/saved", {"durable": True})
+    publish(api, "a", queue="saved", **death_in("jobs"))
+    assert operate(api, "move", {"all": True, "to": "dead"}, queue="saved")["moved"] == 1
+    api.add_user("reader", "management")
+    assert (
+        api("PUT", "permissions/%2F/reader", {"configure": "", "write": "dead", "read": ".*"}).status == 201
     )
-    publish(api, "a")
-    assert operate(api, "move", {"all": True, "to": "full"})["moved"] == 1
-    assert (texts(api), texts(api, "full")) == ([], [])
-    api("DELETE", "queues/%2F/full")
-    api.alone.wait(30)
-    assert texts(api) == ["a"]
+    assert operate(api, "redrive", {"all": True}, queue="dead", user="reader") == 401
+    assert operate(api, "redrive", {"all": True}, queue="dead")["redriven"] == 1
+    assert [(each["payload"], each["routing_key"]) for each in browse(api)] == [("a", "old.key")]
+
+
+@pytest.mark.parametrize(
+    "headers",
+    [
+        {"x-death": "?"},
+        {"x-death": [1]},
+        {"x-death": [{}]},
+        death_in(["jobs"]),
+        death_in("jobs", exchange=5),
+        death_in("jobs", **{"routing-keys": []}),
+        death_in("jobs", **{"routing-keys": [3]}),
+    ],
+)
+def test_redrive_leaves_a_malformed_x_death(api: ApiDriver, headers: dict[str, Any]) -> None:
+    publish(api, "a", queue="dead", **headers)
+    answer = operate(api, "redrive", {"all": True}, queue="dead")
+    assert (answer["redriven"], answer["left"], texts(api, "dead")) == (0, 1, ["a"])
+
+
+def page_through(
+    api: ApiDriver, path: str, body: dict[str, Any], between: Callable[[], object]
+) -> Counter[str]:
+    totals, cursor = Counter[str](), {}
+    while True:
+        answer = api("POST", path, body | cursor).json
+        cursor = {"from": answer.pop("next")}
+        totals.update(answer)
+        if cursor["from"] is None:
+            return +totals
+        between()
+
+
+@pytest.mark.parametrize("limit", ["x-max-length", "x-max-length-bytes"])
+def test_move_and_its_dry_run_count_what_does_not_fit(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    monkeypatch.setattr(selection, "SELECTED_MAX", 2)
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": {limit: 4}})
+    publish(api, "1", queue="small")
+    publish(api, *"abcdefg")
+    for path in (f"dry-run/{MESSAGES}/move", f"{MESSAGES}/move"):
+        assert page_through(api, path, {"all": True, "to": "small"}, int) == {"moved": 3, "no_room": 4}
+    assert (texts(api, "small"), texts(api)) == ([*"1abc"], [*"defg"])
+    books = api("GET", "queues/%2F/jobs").json["books"]
+    assert (books["left"], books["dead_lettered"]) == ({"moved": 3}, {})
+
+
+def test_later_page_does_not_overtake_what_stays(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(selection, "SELECTED_MAX", 2)
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": {"x-max-length": 1}})
+    publish(api, *"abcde")
+    make_room = partial(api, "DELETE", "queues/%2F/small/contents")
+    assert page_through(api, f"{MESSAGES}/move", {"all": True, "to": "small"}, make_room) == {
+        "moved": 1,
+        "no_room": 4,
+    }
+    assert texts(api) == [*"bcde"]
+
+
+def test_full_origin_holds_up_no_other_in_a_redrive(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(selection, "SELECTED_MAX", 2)
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": {"x-max-length": 1}})
+    for text, origin in zip("abcdef", ["small", "small", "jobs"] * 2, strict=True):
+        publish(api, text, queue="dead", **death_in(origin))
+    totals = page_through(api, "queues/%2F/dead/messages/redrive", {"all": True}, int)
+    assert totals == {"redriven": 3, "no_room": 3}
+    assert (texts(api, "small"), texts(api), texts(api, "dead")) == (["a"], [*"cf"], [*"bde"])
+
+
+def test_misspelt_target_is_named(api: ApiDriver) -> None:
+    answer = api("POST", f"{MESSAGES}/move", {"all": True, "to": "daed"})
+    assert (answer.status, answer.json["reason"]) == (404, "there is no queue 'daed' to move them to")
 
 
 def test_moved_message_waits_while_its_target_is_half_deleted(api: ApiDriver) -> None:
@@ -155,7 +235,8 @@ def test_moved_message_waits_while_its_target_is_half_deleted(api: ApiDriver) ->
     record = api.core.metadata.topology.queue("/", "dead")
     assert record is not None
     api.core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
-    assert operate(api, "move", {"all": True, "to": "dead"})["moved"] == 1
+    answer = operate(api, "move", {"all": True, "to": "dead"})
+    assert answer["moved"] + answer.get("pending", 0) == 1
     api.alone.wait(60)
     assert texts(api, "dead") == ["a"]
 
