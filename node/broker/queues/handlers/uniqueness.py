@@ -14,6 +14,7 @@ from typing import Final
 from cluster.replication.steps import finish
 from node.broker.queue_arguments import BY_HEADER
 from node.broker.queues.commands.hollow import kept_parts
+from node.broker.queues.commands.publishing import enqueue
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.state import packed
@@ -76,6 +77,12 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
 def read_digests(data: bytes, run: Run) -> list[bytes]:
     """Of the ids of a run's messages. A message without an id has an empty one."""
     return digests_of(read_keys(_ID_HEADER_SELECTOR, data, *run[OFFSET:RETURNS]))
+
+
+def unique_id_of(packed_record: bytes) -> bytes:
+    """As `read_digests`, for a message that is in no command."""
+    command = b"".join(enqueue(0, b"", 1, [packed_record]))
+    return digests_of(read_keys(_ID_HEADER_SELECTOR, command, 0, 0, 1))[0]
 
 
 def is_id_taken(queue: Queue, digest: bytes, engine: Engine, command_offset: int) -> bool:

@@ -4,12 +4,10 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any, NamedTuple
 
 from node.broker.metadata.records import NO_MOVE, QueueRecord
-from node.broker.queues import commands
-from node.broker.queues.handlers.uniqueness import read_digests
+from node.broker.queues.handlers.uniqueness import unique_id_of
 from node.broker.queues.move_room import Misfit, MoveRoom
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.outbox import DeadLetterOutbox
-from node.broker.queues.state.runs import PLAIN_TRAITS
 from node.broker.queues.state.waiting_letters import LineKind
 from node.management.api.request import ApiRequest
 from node.management.interfaces import UnansweredError
@@ -72,9 +70,7 @@ async def room_for(
     offered = []
     for record, body_bytes in messages:
         head = stored_form(record._replace(body=b""))
-        offered.append(
-            (body_bytes, len(head), _unique_id_of(head).hex() if target.settings.is_unique else "")
-        )
+        offered.append((body_bytes, len(head), unique_id_of(head).hex() if target.settings.is_unique else ""))
         await yield_if_due()
     row = await _query(
         request, target, QueueRoom([_group_of(request, target)], target.uid, offered, ahead or Load())
@@ -83,11 +79,6 @@ async def room_for(
         return [None] * len(messages)
     misfits = [Misfit(each) if each else None for each in row]
     return misfits + [Misfit.FULL] * (len(messages) - len(misfits))
-
-
-def _unique_id_of(packed: bytes) -> bytes:
-    command = b"".join(commands.enqueue(0, b"", 1, [packed]))
-    return read_digests(command, (0, 0, 0, 1, 0, 0, PLAIN_TRAITS))[0]
 
 
 async def progress_of(request: ApiRequest, source: QueueRecord) -> Progress:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from node.broker.queues import commands
-from node.management.api.resources.messages import selection
+from node.management.api.resources.messages import arrivals, selection
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 
@@ -228,15 +228,18 @@ def test_misspelt_target_is_named(api: ApiDriver) -> None:
     assert (answer.status, answer.json["reason"]) == (404, "there is no queue 'daed' to move them to")
 
 
-def test_moved_message_waits_while_its_target_is_half_deleted(api: ApiDriver) -> None:
+def test_moved_message_waits_while_its_target_is_half_deleted(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The group of the target has deleted it, but who wanted that has died. Then the queue is made again."""
+    monkeypatch.setattr(arrivals, "STALL_S_MAX", 0)
     publish(api, "a")
     publish(api, "b", queue="dead")
     record = api.core.metadata.topology.queue("/", "dead")
     assert record is not None
     api.core.submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
     answer = operate(api, "move", {"all": True, "to": "dead"})
-    assert answer["moved"] + answer.get("pending", 0) == 1
+    assert (answer["moved"], answer["pending"]) == (0, 1)
     api.alone.wait(60)
     assert texts(api, "dead") == ["a"]
 
