@@ -135,6 +135,7 @@ class Capability:
     LOSSLESS_MOVES = (
         Behaviour.RELEASE_1_3
     )  # a target stores only what fits, and the source takes back the rest
+    TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
 
     # `cluster` lies below this module, so it dates and describes its own capabilities.

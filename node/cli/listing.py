@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from node.cli.api_client import ApiClient
 from node.cli.output import Item, show_json, show_list
 
-_COLUMNS_HIDDEN_IF_EMPTY = {"held_by"}
+_COLUMNS_HIDDEN_IF_EMPTY = {"messages_delayed", "held_by"}
 """Columns that release 1.0 lacked. Scripts take the last column, so these appear only when a row has a value."""
 
 

@@ -16,6 +16,7 @@ from node.broker.queues.commands.consuming import range_pairs
 from node.broker.queues.commands.costs import FREE_LANES_MAX
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.kind import Ranges
+from node.broker.queues.removal import total_count
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
 from node.broker.queues.state.consumer import Consumer
@@ -483,7 +484,7 @@ class Engine:
 
     def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""
-        self.expired[queue.uid] = queue.waiting_count
+        self.expired[queue.uid] = total_count(queue)
         self.end(queue)
         self.dirty.expire(queue.uid)
 

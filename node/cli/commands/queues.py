@@ -21,7 +21,7 @@ from node.cli.http_client import RequestError, Unavailable
 from node.cli.key_sample import show_sample
 from node.cli.listing import show
 from node.cli.moves import describe_progress
-from node.cli.output import Item, print_line, print_note, print_warnings, show_item, show_json
+from node.cli.output import Item, format_count, print_line, print_note, print_warnings, show_item, show_json
 from node.cli.progress_line import ProgressLine
 from node.cli.quantities import print_meanings
 from node.cli.times import format_local_time, format_span
@@ -40,6 +40,7 @@ _COLUMNS = {
     "LEADER": "leader",
     "TYPE": "type",
     "LOST": "messages_lost",
+    "DELAYED": "messages_delayed",
     "HELD BY": "held_by",
 }
 _KEY_COLUMNS = {
@@ -61,7 +62,11 @@ _BACKLOG_COLUMNS = {
 }
 _PAUSE_COMMAND = make_change_command("PUT", "queues/{scope}/{queue}/pause", "queue {queue} paused")
 _RESUME_COMMAND = make_change_command("DELETE", "queues/{scope}/{queue}/pause", "queue {queue} resumed")
-_PURGE_COMMAND = make_change_command("DELETE", "queues/{scope}/{queue}/contents", "queue {queue} purged")
+_KEPT_BY_PURGE = {
+    "messages_delayed": "delayed",
+    "messages_unacknowledged": "unacked",
+    "messages_dlx": "outgoing",
+}
 MOVE_CONTINUES_NOTE = "the move goes on: `warren nodes` shows it, and --cancel ends it"
 
 
@@ -95,7 +100,11 @@ def add_queues(commands: Commands) -> None:
     delete = add_command(
         group, "delete", _delete, "delete a queue with its messages", "orders --if-empty", of="queue"
     )
-    delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
+    delete.add_argument(
+        "--if-empty",
+        action="store_true",
+        help="only if it has no ready, unacked, delayed or outgoing message",
+    )
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "pause delivery from a queue; its consumers stay connected"
     add_command(group, "pause", _PAUSE_COMMAND, pause, "orders", of="queue")
@@ -105,7 +114,7 @@ def add_queues(commands: Commands) -> None:
     add_forget_ids(group)
     for parent in (group, commands):
         text = "remove all ready messages of a queue"
-        add_command(parent, "purge", _PURGE_COMMAND, text, "orders", of="queue")
+        add_command(parent, "purge", _purge, text, "orders", of="queue")
 
 
 def _add_keys_command(group: Commands) -> None:
@@ -196,8 +205,22 @@ def _show(api: ApiClient, options: argparse.Namespace) -> None:
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     conditions = {"if-empty": options.if_empty, "if-unused": options.if_unused}
     query = {name: "true" for name, is_set in conditions.items() if is_set}
-    api.delete("queues", options.vhost or "/", options.queue, **query)
-    print_line(f"queue {options.queue} deleted")
+    answer = api.delete("queues", options.vhost or "/", options.queue, **query, count="true")
+    lost = f", with {format_count(answer['removed'], 'message')}" if answer and answer["removed"] else ""
+    print_line(f"queue {options.queue} deleted{lost}")
+
+
+def _purge(api: ApiClient, options: argparse.Namespace) -> None:
+    path = ("queues", options.vhost or "/", options.queue)
+    answer = api.delete(*path, "contents", count="true")
+    if answer is None:  # RabbitMQ and release 1.2 do not count
+        print_line(f"the ready messages of queue {options.queue} are purged")
+        return
+    text = f"{format_count(answer['removed'], 'message')} purged from queue {options.queue}"
+    queue = api.get(*path, columns=",".join(_KEPT_BY_PURGE))
+    if kept := [f"{queue[field]:,} {state}" for field, state in _KEPT_BY_PURGE.items() if queue.get(field)]:
+        text += f"; it still has {', '.join(kept)}"
+    print_line(text)
 
 
 def add_move(queues: Commands) -> None:

@@ -124,6 +124,13 @@ class QueueStatsReader:
         queue_stats = self.queue_stats(record)
         return None if queue_stats is None else queue_stats[:3]
 
+    def delayed_or_outgoing(self, record: QueueRecord) -> int:
+        """The messages that `counts` leaves out. 0 if it is out of reach."""
+        if (machine := self._machine_of(record)) is not None:
+            return sum(machine.waiting(record.uid))
+        queue_stats = self.queue_stats(record)
+        return 0 if queue_stats is None else queue_stats.delayed + queue_stats.dead_letters
+
     def oldest_s(self, record: QueueRecord) -> int | None:
         machine = self._machine_of(record)
         if machine is not None:
@@ -185,6 +192,12 @@ class Lengths(NamedTuple):
     unacked_rate: float = 0.0
     stream_messages: int = 0
     lost_recently: int = 0
+    delayed_or_outgoing: int = 0
+
+    @property
+    def total(self) -> int:
+        """The messages in any state."""
+        return self.ready + self.unacked + self.stream_messages + self.delayed_or_outgoing
 
 
 def add_lengths(parts: Iterable[Lengths]) -> Lengths:

@@ -72,6 +72,11 @@ class QueueStats(NamedTuple):
     failures_max: int | None = None
     waiting_letters: Sequence[Any] | None = None
 
+    @property
+    def total(self) -> int:
+        """The messages in any state."""
+        return self.ready + self.unacked + self.delayed + self.dead_letters
+
 
 IDLE_QUEUE_STATS: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
 """Most queues of a large cluster are like this, so it is not sent."""
@@ -254,17 +259,20 @@ class _Replicas:
             yield None
         assert levels is not None
         lost: Counter[str | int] = Counter()
+        not_ready: Counter[str | int] = Counter()
         for uid in levels.special:
+            record = metadata.topology.queue_by_uid(uid)
+            place = uid if record is None else record.vhost
             if losses := machine.losses(uid, now_ms):
-                record = metadata.topology.queue_by_uid(uid)
-                lost[uid if record is None else record.vhost] += losses[1]
+                lost[place] += losses[1]
+            not_ready[place] += sum(machine.waiting(uid))
             yield None
         names = self._samples.names("shard vhost")
         sampled = [vhost for vhost in metadata.vhosts.names() if (gid, vhost) in names]
-        for vhost in dict.fromkeys([*levels.by_vhost, *lost, *sampled]):
+        for vhost in dict.fromkeys([*levels.by_vhost, *lost, *not_ready, *sampled]):
             rates = {} if wanted.start else self._samples.rates(("shard vhost", (gid, vhost)))
             *counts, in_streams = levels.by_vhost.get(vhost, [0] * 4)
-            values = (*counts, *length_rates(rates), in_streams, lost.get(vhost, 0))
+            values = (*counts, *length_rates(rates), in_streams, lost[vhost], not_ready[vhost])
             yield (gid, vhost, *values) if any(values) else None
 
     def changes(self, query: ShardSamples) -> Iterator[Any]:

@@ -39,6 +39,7 @@ from node.broker.metadata.records import (
 from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
 from node.broker.queues import commands
+from node.broker.queues.removal import Removal
 from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError, ResourceLocked
 from node.message.field_types import Table
@@ -70,8 +71,8 @@ from node.session.topology.lookup import (
 SERVER_NAME_PREFIX = "amq.gen-"
 
 Command = Callable[[int], commands.Parts]
-RemovalScript = Generator[None, Any, int | Rejection]
-"""Returns how many messages have gone."""
+RemovalScript = Generator[None, Any, int | bytes | Rejection]
+"""Returns the shard's reply; see `Removal.of`."""
 
 VERSION_WAIT_MS_MAX = 5_000
 
@@ -240,24 +241,26 @@ def may_delete_itself(record: QueueRecord) -> bool:
 
 
 def delete_queue(
-    script: Sequencer[Any], name: str, *, if_unused: bool, if_empty: bool
-) -> Generator[None, Any, int]:
-    """Returns how many messages it had: 0 if there is no such queue."""
+    script: Sequencer[Any], name: str, *, if_unused: bool, if_empty: bool, counts_all: bool = False
+) -> Generator[None, Any, Removal]:
+    """Returns how many messages it had: none if there is no such queue. See `commands.delete_queue`."""
     session = script.session
     yield from require_access(script, "configure", "queue", name)
     try:
         record = yield from find_queue(script, name)
     except NotFound as error:
         error.drop_traceback()
-        return 0
-    command = partial(commands.delete_queue, uid=record.uid, if_unused=if_unused, if_empty=if_empty)
+        return Removal()
+    command = partial(
+        commands.delete_queue, uid=record.uid, if_unused=if_unused, if_empty=if_empty, counts_all=counts_all
+    )
     value = yield from _remove(script, _delete_and_audit, record, command)
     if isinstance(value, Rejection) and value is not Rejection.NO_QUEUE:
         raise rejection_error(session, value, name)
-    return value if isinstance(value, int) else 0
+    return Removal.of(value) if isinstance(value, int | bytes) else Removal()
 
 
-def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
+def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Removal]:
     """Returns how many messages were removed."""
     record = yield from _find_purgeable(script, name)
     with AuditedChange(script.session.node, Detail("queue", "purged", record.vhost, record.name)) as change:
@@ -268,7 +271,7 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
         )
     if isinstance(value, Rejection):
         raise rejection_error(script.session, value, name)
-    return value
+    return Removal.of(value)
 
 
 def _find_purgeable(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
@@ -299,21 +302,25 @@ def _remove(
 
 
 def _delete_and_audit(task: Task, record: QueueRecord, command: Command) -> RemovalScript:
-    value: int | Rejection = yield from task.ask(record.group, command)
+    value: int | bytes | Rejection = yield from task.ask(record.group, command)
     if value is Rejection.NO_QUEUE:
         yield from task.ask(METADATA_GROUP, changes.delete_queue, record.uid)
-    elif isinstance(value, int):
+    elif isinstance(value, int | bytes):
         # Another client may find the queue gone from its group, and take it out of the metadata first.
-        detail = detail_prefix(Detail("queue", "deleted", record.vhost, record.name, messages=value))
+        detail = detail_prefix(
+            Detail("queue", "deleted", record.vhost, record.name, messages=Removal.of(value).total)
+        )
         yield from task.ask(METADATA_GROUP, lambda number: detail + changes.delete_queue(number, record.uid))
     return value
 
 
 def _purge(change: AuditedChange, task: Task, record: QueueRecord, command: Command) -> RemovalScript:
     """That of an empty queue leaves no record."""
-    return change.make(
-        task, record.group, command, lambda value: value if isinstance(value, int) and value else None
-    )
+
+    def count(value: object) -> int | None:
+        return (Removal.of(value).total or None) if isinstance(value, int | bytes) else None
+
+    return change.make(task, record.group, command, count)
 
 
 def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:

@@ -203,19 +203,27 @@ def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, li
     return uid, revision, last, entry_traits
 
 
-def delete_queue(request_id: int, uid: int, *, if_unused: bool, if_empty: bool) -> Parts:
-    """Delete a queue. The reply is its number of ready messages or a `Rejection`."""
-    return frame(CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, pack_flags(if_unused, if_empty)))
+def delete_queue(
+    request_id: int, uid: int, *, if_unused: bool, if_empty: bool, counts_all: bool = False
+) -> Parts:
+    """Delete a queue. The reply is a `Rejection`, or what `Removal.of` reads.
+
+    `counts_all`: unacked messages, and dead letters that are on their way, fail `if_empty` too. RabbitMQ's clients
+    expect that they do not. Before `Behaviour.RELEASE_1_3` it is ignored, and so are delayed messages.
+    """
+    return frame(
+        CommandKind.DELETE_QUEUE, DELETE.pack(request_id, uid, pack_flags(if_unused, if_empty, counts_all))
+    )
 
 
-def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool]:
+def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, bool, bool, bool]:
     request_id, uid, flags = decode_exact(DELETE, data, body, end)
-    if_unused, if_empty = unpack_flags(flags, 2)
-    return request_id, uid, if_unused, if_empty
+    if_unused, if_empty, counts_all = unpack_flags(flags, 3)
+    return request_id, uid, if_unused, if_empty, counts_all
 
 
 def purge(request_id: int, uid: int) -> Parts:
-    """Drop all ready messages, but not those that clients hold. The reply is their number or a `Rejection`."""
+    """Drop all ready messages, but not those that clients hold. The reply is as for a deletion."""
     return frame(CommandKind.PURGE, U64_PAIR.pack(request_id, uid))
 
 

@@ -18,6 +18,7 @@ from node.broker.queues.commands.framing import MalformedCommand, decode_head, d
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure, waiting_letters
 from node.broker.queues.kinds import kind_for
+from node.broker.queues.removal import Removal, total_count
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import forgetting
@@ -143,7 +144,7 @@ def _on_reconfigured(engine: Engine, queue: Queue) -> Steps[None]:
 
 
 def delete_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    request_id, uid, if_unused, if_empty = decode_delete_queue(data, body, end)
+    request_id, uid, if_unused, if_empty, counts_all = decode_delete_queue(data, body, end)
     queue = engine.queues.get(uid)
     if uid in engine.expired:
         del engine.expired[uid]
@@ -153,12 +154,20 @@ def delete_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end
         engine.effects.reply(meta, request_id, _missing_queue_rejection(engine, uid))
     elif if_unused and queue.consumers.attached_count:
         engine.effects.reply(meta, request_id, Rejection.IN_USE)
-    elif if_empty and (queue.waiting_count or queue.outbox.waiting is not None):
+    elif if_empty and _has_messages(queue, engine.version, counts_all=counts_all):
         engine.effects.reply(meta, request_id, Rejection.NOT_EMPTY)
     else:
-        waiting = queue.waiting_count
+        removal = Removal(queue.waiting_count, total_count(queue))
         engine.end(queue)
-        engine.effects.reply(meta, request_id, waiting)
+        engine.effects.reply(meta, request_id, removal.as_reply(engine.version))
+
+
+def _has_messages(queue: Queue, version: int, *, counts_all: bool) -> bool:
+    if queue.waiting_count or queue.outbox.waiting is not None:
+        return True
+    if version < Behaviour.RELEASE_1_3:
+        return False
+    return bool(total_count(queue) if counts_all else queue.delayed.count)
 
 
 def purge(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
@@ -167,14 +176,15 @@ def purge(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) 
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    purged = queue.waiting_count
+    purged, outgoing = queue.waiting_count, queue.outbox.message_count
     queue.kind.purge(queue)
     if queue.outbox.waiting is not None:
         waiting_letters.abandon(queue)
         engine.index_waiting_letters(queue)
     engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
     engine.changed(queue)
-    engine.effects.reply(meta, request_id, purged)
+    removal = Removal(purged, purged + outgoing - queue.outbox.message_count)
+    engine.effects.reply(meta, request_id, removal.as_reply(engine.version))
 
 
 def forget_client_state(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:

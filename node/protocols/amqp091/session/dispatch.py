@@ -78,15 +78,15 @@ def _queue_declare(channel: AmqpChannel, method: methods.QueueDeclare) -> Script
 
 def _queue_delete(channel: AmqpChannel, method: methods.QueueDelete) -> Script:
     name = _queue_name(channel, method.queue)
-    count = yield from declare.delete_queue(
+    removal = yield from declare.delete_queue(
         channel, name, if_unused=method.if_unused, if_empty=method.if_empty
     )
-    channel.answer(methods.QueueDeleteOk(count))
+    channel.answer(methods.QueueDeleteOk(removal.ready))
 
 
 def _queue_purge(channel: AmqpChannel, method: methods.QueuePurge) -> Script:
-    count = yield from declare.purge_queue(channel, _queue_name(channel, method.queue))
-    channel.answer(methods.QueuePurgeOk(count))
+    removal = yield from declare.purge_queue(channel, _queue_name(channel, method.queue))
+    channel.answer(methods.QueuePurgeOk(removal.ready))
 
 
 def _queue_binding(channel: AmqpChannel, method: methods.QueueBind | methods.QueueUnbind) -> Script:

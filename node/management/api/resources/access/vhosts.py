@@ -171,6 +171,7 @@ def show_vhost(
         **show_unreachable_shards(request, totals.unreachable_shards),
         "message_stats": message_stats(traffic.vhosts([name])),
         "messages_in_streams": totals.lengths.stream_messages,
+        "messages_total": totals.lengths.total,
     }
 
 

@@ -201,7 +201,8 @@ async def _show(request: ApiRequest, sessions: Sequence[SessionInfo]) -> list[Ro
         connection, queue = connections.get(session.client_id, {}), queues[session.client_id]
         counts = reader.counts(queue) if queue else connection.get("backlog") if session.node else (0, 0)
         ready, unacked, *_ = counts or (None, None)
-        backlog = {"messages_ready": ready, "messages_unacknowledged": unacked}
+        total = sum(counts[:2]) + (reader.delayed_or_outgoing(queue) if queue else 0) if counts else None
+        backlog = {"messages_ready": ready, "messages_unacknowledged": unacked, "messages_total": total}
         return _show_session(request, session, connection) | backlog
 
     return await map_cooperatively(show, sessions)

@@ -138,6 +138,7 @@ class QueueRows:
             share(tuple(latencies or ()), show_latencies, latencies),
             *([share(stats.held_by, _show_held_by, stats.held_by)] if stats and stats.held_by else ()),
             *([share(None, show_waiting, record, waiting)] if waiting else ()),
+            *([share(stats.total, _show_total, stats.total)] if stats else ()),
         ]
 
     def _cached_part(
@@ -214,6 +215,10 @@ def _show_traffic(counted: TotalsAndRates) -> dict[str, Any]:
 
 def _show_held_by(reason: str) -> dict[str, str]:
     return {"held_by": reason}
+
+
+def _show_total(count: int) -> dict[str, int]:
+    return {"messages_total": count}
 
 
 def _show_delayed_and_dlx(queue_stats: QueueStats) -> dict[str, int]:

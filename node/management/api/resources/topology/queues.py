@@ -22,7 +22,7 @@ from node.broker.metadata.declare_checks import (
 from node.broker.metadata.records import QueueRecord
 from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Capability
 from node.errors import AmqpError, NotFound, PreconditionFailed
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
@@ -102,7 +102,11 @@ class ListParams(QueueFilterParams):
     )
 
 
-class DeleteParams(Model):
+class RemovalParams(Model):
+    count: Flag = Field(default=False, description="Answer with 200 and the number of messages `removed`.")
+
+
+class DeleteParams(RemovalParams):
     if_unused: Flag = Field(default=False, alias="if-unused")
     if_empty: Flag = Field(default=False, alias="if-empty")
 
@@ -147,6 +151,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
 
         `ignored_arguments` lists its arguments that have no effect, each with the `reason` and any `suggestion`.
         `hidden_policies` match it, but rank below the one that applies.
+        `messages_total` counts the ready, unacked, delayed and outgoing messages.
         """
         record = find_queue(request)
         await request.node.changes.queue_barrier(record)
@@ -176,12 +181,15 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
-    async def delete(self, request: ApiRequest) -> None:
-        """Delete it, optionally only `if-empty` or `if-unused`."""
-        find_queue(request)
-        flags = dict(request.params(DeleteParams))
+    async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
+        """Delete it, optionally only `if-unused`, or `if-empty`: if its `messages_total` is 0."""
+        record, params = find_queue(request), request.params(DeleteParams)
+        if params.if_empty and request.metadata.version < Capability.TOTAL_COUNTS:
+            await _check_empty(request, record)
+        flags = {"if_unused": params.if_unused, "if_empty": params.if_empty, "counts_all": True}
         async with request.client() as client:
-            await client.run(declare.delete_queue, "queue", request["queue"], **flags)
+            removal = await client.run(declare.delete_queue, "queue", request["queue"], **flags)
+        return {"removed": removal.total} if params.count else None
 
     @takes(QueuePatchBody, query=EffectsParams)
     async def patch(self, request: ApiRequest) -> dict[str, Any] | None:
@@ -211,6 +219,15 @@ class QueueDryRun(
         proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
         return await preview(request, proposal)
+
+
+async def _check_empty(request: ApiRequest, record: QueueRecord) -> None:
+    """Until all nodes are upgraded, a shard looks only at the ready messages. Raises 400 for any other."""
+    await request.require_access("configure", "queue", record.name)
+    await request.node.changes.queue_barrier(record)
+    queue_stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
+    if queue_stats is None or queue_stats.total:
+        raise PreconditionFailed(f"{describe_queue(record.vhost, record.name)} not empty")
 
 
 def _arguments_to_change(request: ApiRequest) -> dict[str, Any]:
@@ -253,10 +270,13 @@ class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
 class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
     """The contents of a queue."""
 
-    async def delete(self, request: ApiRequest) -> None:
-        """Purge it."""
+    @takes(query=RemovalParams)
+    async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
+        """Purge its ready messages, and its dead letters that wait. Delayed and unacked messages stay."""
+        params = request.params(RemovalParams)
         async with request.client() as client:
-            await client.run(declare.purge_queue, "queue", request["queue"])
+            removal = await client.run(declare.purge_queue, "queue", request["queue"])
+        return {"removed": removal.total} if params.count else None
 
 
 def find_queue(request: ApiRequest) -> QueueRecord:
@@ -411,7 +431,11 @@ async def totals_per_vhost(
 
     def note(uid: int) -> None:
         if (record := topology.queue_by_uid(uid)) is not None and transient_owner_of(record.group):
-            held = Lengths(*reader.counts(record) or (0, 0, 0), lost_recently=reader.losses(record)[1])
+            held = Lengths(
+                *reader.counts(record) or (0, 0, 0),
+                lost_recently=reader.losses(record)[1],
+                delayed_or_outgoing=reader.delayed_or_outgoing(record),
+            )
             exclusive.setdefault(record.vhost, []).append(held)
         elif record is not None:
             unreachable.setdefault(record.vhost, set()).add(record.group)

@@ -39,13 +39,13 @@ def put(script: Sequencer[Any], body: Any, segment: str) -> HandlerScript:
 
 
 def delete(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
-    count = yield from declare.delete_queue(script, read_name(segment), if_unused=False, if_empty=False)
-    return HTTPStatus.OK, {"message_count": Ulong(count)}
+    removal = yield from declare.delete_queue(script, read_name(segment), if_unused=False, if_empty=False)
+    return HTTPStatus.OK, {"message_count": Ulong(removal.ready)}
 
 
 def purge(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
-    count = yield from declare.purge_queue(script, read_name(segment))
-    return HTTPStatus.OK, {"message_count": Ulong(count)}
+    removal = yield from declare.purge_queue(script, read_name(segment))
+    return HTTPStatus.OK, {"message_count": Ulong(removal.ready)}
 
 
 def _record(session: ClientSession, name: str) -> QueueRecord:

@@ -198,15 +198,18 @@ def test_offsets_need_the_permission_to_read_and_truncation_that_to_configure(
 ) -> None:
     caplog.set_level(logging.INFO)
     api.add_user("anna", "management")
-    body = {"offset": 1, "before_offset": 1}
-    requests = (("PUT", "readers/a"), ("DELETE", "readers/a"), ("POST", "truncate"))
+    requests = (
+        ("PUT", "readers/a", {"offset": 1}),
+        ("DELETE", "readers/a", None),
+        ("POST", "truncate", {"before_offset": 1}),
+    )
     for configure, read, statuses in (
         ("^plain$", "^log$", [200, 204, 401]),
         ("^log$", "^plain$", [401, 401, 200]),
     ):
         api("PUT", "permissions/%2F/anna", {"configure": configure, "write": ".*", "read": read})
         assert [
-            api(method, f"{LOG}/{path}", body, user="anna").status for method, path in requests
+            api(method, f"{LOG}/{path}", body, user="anna").status for method, path, body in requests
         ] == statuses
     assert caplog.text.count("user 'anna' requested a change: stream 'log'") == 3
     assert "truncate before offset 1" in caplog.text
