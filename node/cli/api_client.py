@@ -201,12 +201,12 @@ class ApiClient:
         return self._parse(response, "POST", path) if response.body else None
 
     @contextlib.contextmanager
-    def stream(self, collection: str, *, body: object) -> Iterator[HTTPResponse]:
+    def stream(self, *path: str, body: object) -> Iterator[HTTPResponse]:
         """POST, for a response that is too long for memory."""
-        request = Request.with_json("POST", f"/api/{collection}", body)
+        request = Request.with_json("POST", encode_path(path, None), body)
         with open_request(self.target, request, timeout_s=self.timeout_s) as opened:
             if opened.status >= 300:
-                self._raise_error(Response(opened.status, opened.read()), "POST", (collection,))
+                self._raise_error(Response(opened.status, opened.read()), "POST", path)
             yield opened
 
     def delete(self, *path: str, **query: str) -> Any:

@@ -1,8 +1,8 @@
 """Helpers that define a command for argparse: the common options, an example, and shell completion."""
 
 import argparse
-import json
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeAlias
 
 from node.cli.api_client import ApiClient
@@ -10,9 +10,8 @@ from node.cli.contexts import CONTEXT_VARIABLE, URL_VARIABLE, choose_cluster, co
 from node.cli.destructive import announce_cluster
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
+from node.cli.name_values import is_text_setting, parse_name_value
 from node.fatal_errors import ConfigError
-from node.limits import JSON_DEPTH_MAX
-from node.message.nesting import is_deeper
 
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""
@@ -166,12 +165,14 @@ def add_json(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", default=argparse.SUPPRESS, help="print JSON")
 
 
-def add_name_value_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
-    """Add an argument or an option that takes `name=value`, any number of times."""
+def add_name_value_pairs(
+    parser: argparse.ArgumentParser, name: str, text: str, is_text: Callable[[str], bool] = is_text_setting
+) -> None:
+    """Add an argument or an option that takes `name=value`, any number of times. See `parse_name_value`."""
     nargs = None if name.startswith("-") else "+"
     parser.add_argument(
         name,
-        type=parse_name_value,
+        type=partial(parse_name_value, is_text=is_text),
         action=_AddPairs,
         nargs=nargs,
         default=[],
@@ -196,30 +197,6 @@ class _AddPairs(argparse.Action):
                 raise argparse.ArgumentError(self, f"{name} is given twice, but it takes one value")
             pairs[name] = value
         setattr(options, self.dest, list(pairs.items()))
-
-
-def parse_name_value(text: str) -> tuple[str, Any]:
-    """Read `name=value`. The value is JSON, or else a text: 5 and true are no texts, "5" is one."""
-    name, equals, value = text.partition("=")
-    if not name or not equals:
-        raise argparse.ArgumentTypeError(f"{text!r} is not name=value")
-    too_deep = argparse.ArgumentTypeError(
-        f"the value of {name} is nested deeper than {JSON_DEPTH_MAX} levels"
-    )
-    try:
-        parsed = json.loads(value, parse_constant=_reject_constant)
-    except ValueError:
-        return name, value
-    except RecursionError:
-        raise too_deep from None
-    if is_deeper(parsed, JSON_DEPTH_MAX):
-        raise too_deep
-    return name, parsed
-
-
-def _reject_constant(word: str) -> None:
-    """Infinity and NaN are no JSON, though Python reads them."""
-    raise ValueError(word)
 
 
 def count(text: str) -> int:

@@ -25,6 +25,7 @@ from node.management.api.resources.messages.trace.queries import (
 from node.management.audit_search import AuditPages, answer_pages
 from node.management.bundle.files import Internals, answer_internals
 from node.management.doctor.process_facts import Checkup, answer_checkup
+from node.management.held_deliveries import AckDelivery
 from node.management.links import LinksBehind, ListLinks, answer_links_behind
 from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.endpoints import Scrape, ScrapeHandlers
@@ -47,6 +48,7 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(FindMessage, partial(answer_find, view, actions))
     queries.serve(RecentLosses, partial(answer_losses, view))
     queries.serve(ReadTap, partial(answer_tap, view.node_name, actions))
+    queries.serve(AckDelivery, managed.held_deliveries.answer_ack)
     queries.serve(StreamClients, partial(answer_stream_clients, managed.stats.local))
     queries.serve(Checkup, partial(answer_checkup, managed))
     queries.serve(Internals, partial(answer_internals, managed))

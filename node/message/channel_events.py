@@ -37,6 +37,7 @@ class Disposition(Enum):
     REQUEUE = "requeue"  # the deliveries have failed
     NACK = "nack"  # as RELEASE in a queue with x-unlimited-returns, and else as REQUEUE
     RELEASE = "release"  # a requeue that counts as no failed delivery
+    UNSENT = "unsent"  # they have reached nobody, and go back as they were
     REJECT = "reject"  # the messages are dropped, or become dead letters
 
 

@@ -195,7 +195,8 @@ class RequestGenerator:
         )
 
     def _get(self) -> Request:
-        modes = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
+        # Not ack_requeue_true, after which only RabbitMQ calls the messages redelivered.
+        modes = ("ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
         body = {
             "count": 3,
             "ackmode": self._rng.choice(modes),

@@ -1,6 +1,8 @@
 """`warren exchanges` and `warren bindings`: where messages go."""
 
 import argparse
+import json
+from collections.abc import Mapping
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import (
@@ -12,7 +14,8 @@ from node.cli.arguments import (
     allow_empty,
 )
 from node.cli.http_client import RequestError
-from node.cli.output import print_line
+from node.cli.name_values import is_text_header
+from node.cli.output import format_count, print_line
 from node.cli.watching import add_watch_options, watch
 
 _EXCHANGE_COLUMNS = {
@@ -98,7 +101,9 @@ def add_bindings(commands: Commands) -> None:
         add_name_completer(parser.add_argument("destination", help="the queue that gets them"), "queues")
         parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")
         allow_empty(parser.add_argument("--key", default="", help="routing key or pattern (empty)"))
-        add_name_value_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
+        add_name_value_pairs(
+            parser, "--argument", "argument of the binding, such as x-match=any", is_text_header
+        )
 
 
 def _binding_api_path(options: argparse.Namespace) -> tuple[str, ...]:
@@ -114,13 +119,26 @@ def _bind(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
-    expected = (options.key, dict(options.argument))
-    for binding in api.get(*_binding_api_path(options)):
-        if (binding["routing_key"], binding["arguments"]) == expected:
-            api.delete(*_binding_api_path(options), binding["properties_key"])
-            print_line(f"{options.destination} is no longer bound to {options.exchange}")
-            return
-    raise RequestError(
-        f"{options.destination} is not bound to {options.exchange} with this key and these arguments: "
-        "see warren bindings"
-    )
+    """Clients write one number in several types, so several bindings can look alike. All of those are deleted."""
+    path, expected = _binding_api_path(options), _spelling(options.key, dict(options.argument))
+    bindings = api.get(*path)
+    alike = [each for each in bindings if _spelling(each["routing_key"], each["arguments"]) == expected]
+    if not alike:
+        raise RequestError(
+            f"{options.destination} is not bound to {options.exchange} with this key and these arguments: "
+            "see warren bindings"
+        )
+    for binding in alike:
+        api.delete(*path, binding["properties_key"])
+    if others := len(bindings) - len(alike):
+        print_line(
+            f"{format_count(len(alike), 'binding')} deleted; {options.destination} is still bound to "
+            f"{options.exchange} by {format_count(others, 'other binding')}"
+        )
+    else:
+        print_line(f"{options.destination} is no longer bound to {options.exchange}")
+
+
+def _spelling(key: str, arguments: Mapping[str, object]) -> str:
+    """Python would take 1, 1.0 and true for equal."""
+    return json.dumps([key, arguments], sort_keys=True)

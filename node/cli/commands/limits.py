@@ -3,9 +3,10 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_name_completer, parse_name_value
+from node.cli.arguments import Commands, add_command, add_group, add_name_completer
 from node.cli.http_client import RequestError
 from node.cli.listing import show_fields
+from node.cli.name_values import parse_name_value
 from node.cli.output import print_line
 from node.cli.quantities import print_meanings
 

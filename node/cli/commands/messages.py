@@ -1,15 +1,15 @@
-"""`warren publish`, `get` and `consume`: messages over HTTP, for experiments and repairs.
-
-Programs use AMQP: here a message that was taken and not printed is lost.
-"""
+"""`warren publish`, `get` and `consume`: messages over HTTP, for experiments and repairs."""
 
 import argparse
+import json
 import os
+import select
 import sys
-import time
+import textwrap
 from base64 import b64decode, b64encode
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from dataclasses import fields
-from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import (
@@ -22,14 +22,15 @@ from node.cli.arguments import (
     count,
 )
 from node.cli.http_client import RequestError
-from node.cli.output import print_line, print_note, printable, show_json
+from node.cli.name_values import is_text_header
+from node.cli.output import Item, print_line, print_note, printable
+from node.cli.taking import Taker
+from node.fatal_errors import ConfigError
 from node.message.properties import BasicProperties
 
 DEFAULT_EXCHANGE = "amq.default"
 """How the API calls the exchange without a name."""
 PERSISTENT = 2
-EMPTY_QUEUE_POLL_S = 0.5
-"""The API cannot wait for a message."""
 
 
 def add_messages(commands: Commands) -> None:
@@ -45,12 +46,18 @@ def add_messages(commands: Commands) -> None:
         "--exchange", default=DEFAULT_EXCHANGE, metavar="NAME", help="send to this exchange instead"
     )
     add_name_completer(exchange, "exchanges")
-    add_name_value_pairs(publish, "--header", "header of the message")
-    add_name_value_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
+    add_name_value_pairs(publish, "--header", "header of the message", is_text_header)
+    add_name_value_pairs(
+        publish, "--property", "property, such as priority=5 or content_type=text/plain", _is_text_property
+    )
     get = add_command(commands, "get", _get, "show messages of a queue", "orders --count 10", of="queue")
     get.add_argument("--count", type=count, default=1, help="how many at most (1)")
     get.add_argument(
-        "--ack", "--take", dest="ack", action="store_true", help="ack them, which removes them from the queue"
+        "--ack",
+        "--take",
+        dest="ack",
+        action="store_true",
+        help="remove each from the queue once it is written",
     )
     add_json(get)
     consume = add_command(
@@ -59,11 +66,17 @@ def add_messages(commands: Commands) -> None:
     consume.add_argument("--count", type=count, help="end after this many")
 
 
+def _is_text_property(name: str) -> bool:
+    return name not in ("delivery_mode", "headers", "priority", "timestamp")
+
+
 def _publish(api: ApiClient, options: argparse.Namespace) -> None:
     valid = [each.name for each in fields(BasicProperties)]
     for name, _ in options.property:
         if name not in valid:  # the API would ignore it
             raise RequestError(f"there is no property {name!r}, only {', '.join(valid)}")
+    if options.header and "headers" in dict(options.property):
+        raise ConfigError("--header does not go with --property headers: give all headers in one way")
     body = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
     properties = {"delivery_mode": PERSISTENT, **dict(options.property)}
     if options.header:
@@ -88,44 +101,62 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _get(api: ApiClient, options: argparse.Namespace) -> None:
-    messages = _fetch(api, options, options.count, ack=options.ack)
-    if options.json:
-        show_json(messages)
-        return
-    for message in messages:
-        _print_body(message)
-    if not messages:
+    vhost = options.vhost or "/"
+    with _json_list() if options.json else nullcontext(_print_body) as write:
+        if options.ack:
+            taker = Taker(api, vhost, options.queue, write)
+            taker.take(options.count, waits=False)
+            shown = taker.count
+        else:
+            request = {"count": options.count, "ackmode": "ack_requeue_true", "encoding": "auto"}
+            messages = api.post("queues", vhost, options.queue, "get", body=request)
+            for message in messages:
+                write(message)
+            shown = len(messages)
+    if not shown and not options.json:
         print_note(f"no message is ready in {options.queue}")
 
 
 def _consume(api: ApiClient, options: argparse.Namespace) -> None:
-    consumed = 0
-    while consumed != options.count:
-        # One at a time: whoever ends the command in between loses no more than this one.
-        messages = _fetch(api, options, 1, ack=True)
-        for message in messages:
-            _print_body(message)
-        consumed += len(messages)
-        if not messages:
-            time.sleep(EMPTY_QUEUE_POLL_S)
+    Taker(api, options.vhost or "/", options.queue, _print_body).take(options.count, waits=True)
 
 
-def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, ack: bool) -> list[dict[str, Any]]:
-    mode = "ack_requeue_false" if ack else "ack_requeue_true"
-    request = {"count": number, "ackmode": mode, "encoding": "auto"}
-    messages: list[dict[str, Any]] = api.post(
-        "queues", options.vhost or "/", options.queue, "get", body=request
-    )
-    return messages
+@contextmanager
+def _json_list() -> Iterator[Callable[[Item], None]]:
+    """Gives a function that prints the next member. What was printed before a failure is a whole list too."""
+    is_empty = True
+
+    def print_member(member: Item) -> None:
+        nonlocal is_empty
+        text = textwrap.indent(json.dumps(member, indent=2), "  ")
+        _write_output((b"[\n" if is_empty else b",\n") + text.encode())
+        is_empty = False
+
+    try:
+        yield print_member
+    finally:
+        if not is_empty:
+            _write_output(b"\n]\n")
+    if is_empty:
+        _write_output(b"[]\n")
 
 
-def _print_body(message: dict[str, Any]) -> None:
+def _print_body(message: Item) -> None:
     """Print the body of a message, one a line; a terminal gets no control characters."""
     payload = message["payload"]
     body = b64decode(payload) if message["payload_encoding"] == "base64" else payload.encode()
     if sys.stdout.isatty():
         lines = body.decode("utf-8", "backslashreplace").splitlines()
-        print("\n".join(map(printable, lines)), flush=True)
-    else:
-        sys.stdout.buffer.write(body + b"\n")
-        sys.stdout.buffer.flush()
+        body = "\n".join(map(printable, lines)).encode(sys.stdout.encoding, "backslashreplace")
+    _write_output(body + b"\n")
+
+
+def _write_output(data: bytes) -> None:
+    """It passes by Python's buffer, which would write the rest of a failed message at the exit."""
+    output = getattr(sys.stdout.buffer, "raw", sys.stdout.buffer)
+    rest = memoryview(data)
+    while rest:
+        if (written := output.write(rest)) is None:  # the reader has made its pipe non-blocking
+            select.select([], [output], [])
+        else:
+            rest = rest[written:]

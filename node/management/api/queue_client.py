@@ -16,7 +16,7 @@ from node.connection.lifecycle import ConnectionClosing, Login
 from node.errors import PreconditionFailed
 from node.management.api.internal_client import InProcessConnection, InternalClient
 from node.message import codec
-from node.message.channel_events import Disposition, Publish, Request, Settle
+from node.message.channel_events import Deliveries, Disposition, Publish, Request, Settle
 from node.message.field_types import Reader, encode_shortstr
 from node.message.properties import BasicProperties, encode_header
 from node.message.published_run import MANDATORY_FLAG
@@ -119,11 +119,18 @@ class QueueClient(InternalClient):
         fetched: FetchedMessage | None = await self.run(_get, "queue", queue, no_ack=no_ack)
         return fetched
 
-    def settle(self, messages: list[FetchedMessage], outcome: Disposition) -> None:
+    async def get_many(self, queue: str, count: int, bytes_max: int) -> list[FetchedMessage]:
+        """Up to `count` messages. Only the last one can exceed `bytes_max`."""
+        messages: list[FetchedMessage] = []
+        while len(messages) < count and bytes_max > 0 and (message := await self.get(queue)) is not None:
+            messages.append(message)
+            bytes_max -= len(message.record.header) + len(message.record.body)
+        return messages
+
+    def settle(self, deliveries: Deliveries, outcome: Disposition) -> None:
         """It takes effect with the next request, or at `log_out`."""
-        self._core.requests.append(
-            Settle(self._core, outcome, merge_adjacent([each.delivery for each in messages]))
-        )
+        if deliveries:
+            self._core.requests.append(Settle(self._core, outcome, merge_adjacent(deliveries)))
 
     async def log_out(self) -> None:
         """On return, all earlier requests have taken effect."""

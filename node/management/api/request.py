@@ -29,6 +29,7 @@ from node.management.api.parsing.models import Model
 from node.management.api.queue_client import QueueClient
 from node.management.awaiting import NO_QUORUM_TEXT
 from node.management.backups import Backups
+from node.management.held_deliveries import HeldDeliveries
 from node.management.interfaces import Caller, Command, StatusSource, UnansweredError
 from node.management.queries import Queries
 from node.management.stats.cluster import ClusterStats
@@ -102,6 +103,7 @@ class ManagedNode:
     amqp_options: AmqpOptions = field(default_factory=AmqpOptions)
     trusts_loopback: bool = True
     config: Callable[[], Config] = Config
+    held_deliveries: HeldDeliveries = field(default_factory=HeldDeliveries)
 
 
 @dataclass(slots=True, frozen=True)
@@ -247,12 +249,18 @@ class ApiRequest:
     @asynccontextmanager
     async def client(self) -> AsyncIterator[QueueClient]:
         """An internal client in the vhost of the path, with the caller's permissions. It raises as `logged_in`."""
+        async with self.lasting_client(CLIENT_TIMEOUT_S) as client:
+            yield client
+            await client.log_out()
+
+    @asynccontextmanager
+    async def lasting_client(self, timeout_s: float | None = None) -> AsyncIterator[QueueClient]:
+        """Like `client`, but the caller bounds its own requests, and logs out."""
         node, login = self.node, Login("PLAIN", self.caller.name, self.password, self.vhost)
         node.changes.check_not_retired(self.caller._replace(is_refused_if_retired=True))
         client = QueueClient(node.accept, self.host, node.amqp_options, node.view.now_ms())
-        async with logged_in(client, login):
+        async with logged_in(client, login, timeout_s):
             yield client
-            await client.log_out()
 
     async def require(self, version: Behaviour) -> None:
         """See `Administration.require`."""
@@ -263,10 +271,10 @@ class ApiRequest:
 
 
 @asynccontextmanager
-async def logged_in(client: InternalClient, login: object) -> AsyncIterator[None]:
+async def logged_in(client: InternalClient, login: object, timeout_s: float | None) -> AsyncIterator[None]:
     """Abort an internal client after its work. Raises AmqpError, or UnansweredError if that takes too long."""
     try:
-        async with asyncio.timeout(CLIENT_TIMEOUT_S):
+        async with asyncio.timeout(timeout_s):
             async with asyncio.timeout(LOGIN_TIMEOUT_S):
                 await client.ask(login)
             yield

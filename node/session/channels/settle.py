@@ -11,7 +11,7 @@ from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
-REQUEUE_DISPOSITIONS: Final = (Disposition.REQUEUE, Disposition.NACK, Disposition.RELEASE)
+REQUEUE_DISPOSITIONS: Final = (Disposition.REQUEUE, Disposition.NACK, Disposition.RELEASE, Disposition.UNSENT)
 _TRACE_EVENTS: Final = {Disposition.ACK: "acked", Disposition.REJECT: "rejected"} | dict.fromkeys(
     REQUEUE_DISPOSITIONS, "returned"
 )
@@ -73,6 +73,8 @@ def command(
         return commands.discard(consumer, ranges)
     if outcome is Disposition.NACK:
         return commands.nack(consumer, ranges)
+    if outcome is Disposition.UNSENT:
+        return commands.requeue_unsent(consumer, ranges)
     if due_ms and not channel.session.node.has_version(
         channel.holders[consumer].group, Capability.TIMED_REQUEUES
     ):

@@ -108,6 +108,7 @@ WITHOUT_A_STEP = {
     ),
     "it publishes or consumes, as any client does": (
         *("POST exchanges/v/x/publish", "POST mqtt/publish/v", "POST queues/v/q/get"),
+        *("POST queues/v/q/deliveries", "POST queues/v/q/deliveries/i"),
     ),
     "it reaches the trail through the same function as a step": (
         *("POST queues/v/q/messages/redrive", "DELETE federation-links/vhost/v/i/n/restart"),

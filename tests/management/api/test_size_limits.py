@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node import limits
-from node.cli.arguments import parse_name_value
+from node.cli.name_values import parse_name_value
 from node.message.field_types import TABLE_DEPTH_MAX
 from tests.management.api.client import ApiDriver
 from tests.management.api.stored_state import nested

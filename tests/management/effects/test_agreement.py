@@ -136,7 +136,7 @@ def check_behaviour(api: ApiDriver, name: str) -> None:
     assert api("GET", path_of(name)).json["messages"] == held
     limits = [held, value.get("max-unacked"), value.get("key-max-unacked")]
     limits += [1] * bool(value.keys() & {"delivery-rate", "order-by"})
-    get = {"count": BACKLOG, "ackmode": "ack_requeue_true", "encoding": "auto"}
+    get = {"count": BACKLOG, "ackmode": "ack_requeue_false", "encoding": "auto"}
     assert len(api("POST", f"{path_of(name)}/get", get).json) == min(filter(None, limits))
 
 

@@ -34,7 +34,7 @@ def test_queues_can_be_sorted_by_each_number() -> None:
         for _ in range(count):
             body = {"properties": {}, "routing_key": name, "payload": "", "payload_encoding": "string"}
             api("POST", "exchanges/%2F/amq.default/publish", body)
-    got = {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}
+    got = {"count": 1, "ackmode": "reject_requeue_true", "encoding": "auto"}
     api("POST", "queues/%2F/d/get", got)
     orders = {
         column: "".join(

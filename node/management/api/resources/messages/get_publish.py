@@ -1,6 +1,8 @@
 """`.../get` and `.../publish`: RabbitMQ's endpoints for getting and publishing messages by hand."""
 
+import sys
 from base64 import b64decode
+from contextlib import aclosing
 from typing import Any, Literal
 
 from node.errors import AccessRefused, SoftError
@@ -9,11 +11,18 @@ from node.management.api.parsing.models import Count, Model, Properties, Size, t
 from node.management.api.queue_client import FetchedMessage
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
-from node.management.api.resources.messages.browse import shown_properties
+from node.management.api.resources.messages.browse import (
+    authorized_queue,
+    continuation,
+    search_in,
+    shown_properties,
+)
 from node.management.api.resources.messages.payloads import show_base64, show_payload
+from node.management.api.resources.messages.search import SearchParams
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
+from node.management.stats.queue_reader import read_queues
 from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
 from node.system.cooperative import drain
@@ -25,10 +34,10 @@ FETCHED_BYTES = 2 << 10
 OUTCOME_BY_ACKMODE = {
     "ack_requeue_false": Disposition.ACK,
     "reject_requeue_false": Disposition.REJECT,
-    "ack_requeue_true": Disposition.NACK,
     "reject_requeue_true": Disposition.REQUEUE,
 }
 """By `ackmode`."""
+NOT_DELIVERED = (0, 0, 0)
 
 
 class GetBody(Model):
@@ -52,21 +61,20 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
 
     @takes(GetBody)
     async def post(self, request: ApiRequest) -> LargeRows:
-        """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
+        """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`.
+
+        `ack_requeue_true` only reads the first ready messages, and so changes nothing.
+        """
         body = request.body(GetBody)
-        refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
-        deliveries: list[FetchedMessage] = []
-        size_bytes = 0
+        refuse_get_of_stream(request)
         count = min(body.count, max(request.view.free_memory_bytes(), GET_BYTES_MAX) // FETCHED_BYTES)
-        async with request.client() as client:
-            while len(deliveries) < count and size_bytes < GET_BYTES_MAX:
-                if (delivery := await client.get(request["queue"])) is None:
-                    break
-                deliveries.append(delivery)
-                size_bytes += len(delivery.record.header) + len(delivery.record.body)
-            if deliveries:
-                client.settle(deliveries, OUTCOME_BY_ACKMODE[body.ackmode])
-        return LargeRows(_show(delivery, body.encoding, body.truncate) for delivery in drain(deliveries))
+        if body.ackmode == "ack_requeue_true":
+            messages = await _peek(request, count)
+        else:
+            async with request.client() as client:
+                messages = await client.get_many(request["queue"], count, GET_BYTES_MAX)
+                client.settle([each.delivery for each in messages], OUTCOME_BY_ACKMODE[body.ackmode])
+        return LargeRows(show_fetched(each, body.encoding, body.truncate) for each in drain(messages))
 
 
 class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
@@ -98,7 +106,38 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
 
 
-def _show(delivery: FetchedMessage, encoding: str, truncate: int | None) -> dict[str, Any]:
+def refuse_get_of_stream(request: ApiRequest) -> None:
+    """Raises 400 for a stream, and 404 if there is no such queue."""
+    refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
+
+
+async def _peek(request: ApiRequest, count: int) -> list[FetchedMessage]:
+    """Even a requeue that counts as no failure would start a retry delay, and use up a rate limit or a key's turn."""
+    record = await authorized_queue(request)
+    counts = (await read_queues(request.node.stats, [record])).counts(record)
+    ready = 0 if counts is None else counts[0]
+    messages: list[FetchedMessage] = []
+    left_bytes, cursor = GET_BYTES_MAX, None
+    while len(messages) < count:
+        params = SearchParams.parse({"state": "ready", "from": cursor})
+        search, bound = await search_in(
+            request, record, params, count=count - len(messages), body_bytes_max=sys.maxsize
+        )
+        async with aclosing(search.results()) as matches:
+            async for each in matches:
+                remaining = max(ready - len(messages) - 1, 0)
+                messages.append(FetchedMessage(each.record, each.run.returns > 0, remaining, NOT_DELIVERED))
+                left_bytes -= len(each.record.header) + len(each.record.body)
+                if len(messages) == count or left_bytes <= 0:
+                    return messages
+        if (cursor := (await continuation(request, record, search, bound))["next"]) is None:
+            break
+    return messages
+
+
+def show_fetched(
+    delivery: FetchedMessage, encoding: str = "auto", truncate: int | None = None
+) -> dict[str, Any]:
     record = delivery.record
     payload = record.body[:truncate]
     return {

@@ -11,7 +11,7 @@ from node.errors import AccessRefused, AmqpError, ConnectionForced, Precondition
 from node.management.api import errors
 from node.management.api.internal_client import InProcessConnection, InternalClient
 from node.management.api.parsing.models import Count, Flag, Model, Seconds, takes
-from node.management.api.request import ApiRequest, logged_in
+from node.management.api.request import CLIENT_TIMEOUT_S, ApiRequest, logged_in
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.get_publish import read_payload
 from node.management.api.resources.mqtt.paging import check_text
@@ -62,7 +62,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         core = _Connection(service.options, request.view.now_ms())
         peer = request.node.accept(partial(_Session, service=service, core=core))
         client = InternalClient(peer, request.host, core)
-        async with logged_in(client, _connect(request, vhost)):
+        async with logged_in(client, _connect(request, vhost), CLIENT_TIMEOUT_S):
             _check_size(header, payload, service.options.packet_bytes_max)
             if header.expiry_s >= 0:
                 header = header._replace(published_ms=request.view.cluster_ms())

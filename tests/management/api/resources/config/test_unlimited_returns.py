@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
 
 QUEUE = "queues/%2F/q"
@@ -15,8 +16,11 @@ RELEASE_1_0 = {"product_name": "Warren", "product_version": "1.0.0"}
 
 
 def counts_after_a_nack_and_a_reject(api: ApiDriver) -> dict[str, int]:
-    api.connect().publish("q", b"job")
-    for mode in ("ack_requeue_true", "reject_requeue_true", "ack_requeue_false"):
+    client = api.connect()
+    client.publish("q", b"job")
+    got = client.call(methods.BasicGet(queue="q"), methods.BasicGetOk)
+    client.send(1, methods.BasicNack(got.delivery_tag, requeue=True))
+    for mode in ("reject_requeue_true", "ack_requeue_false"):
         (message,) = api("POST", f"{QUEUE}/get", {"count": 1, "ackmode": mode, "encoding": "auto"}).json
     return message["properties"]["headers"]
 
