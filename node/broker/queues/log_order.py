@@ -4,7 +4,7 @@ A message keeps its place while it is delivered, returned, delayed or overtaken.
 however the queue changes between two steps, and on whichever replica it goes on.
 """
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Container, Iterator
 from functools import partial
 from operator import attrgetter, itemgetter
@@ -28,9 +28,11 @@ from node.broker.queues.state.returned import Place
 from node.broker.queues.state.runs import LOG_INDEX, Run
 
 WINDOW_RUNS_MIN = 512
-WINDOW_RUNS_MAX = 8192
+WINDOW_RUNS_MAX = 12_288
 """About so many runs are sorted at once. The first window is small, because a page may need only a few."""
-WINDOW_GROWTH: Final = 16
+WINDOW_GROWTH: Final = 24
+WINDOW_RUNS_PER_SOURCE: Final = 64
+"""A window passes over all blocks that overlap, so it should have about so many runs for each."""
 _LAST_INDEX: Final = 1 << 64
 
 
@@ -50,6 +52,8 @@ def browse_by_place(
     first, runs_max = start[LOG_INDEX], WINDOW_RUNS_MIN
     while first < _LAST_INDEX:
         sources = yield from empty_steps(_sources_from(queue, states, first))
+        overlapping = bisect_right(sources, sources[0].high, key=attrgetter("low")) if sources else 0
+        runs_max = min(max(runs_max, overlapping * WINDOW_RUNS_PER_SOURCE), WINDOW_RUNS_MAX)
         last = yield from empty_steps(_end_of_window(sources, first, runs_max))
         window: list[tuple[tuple[int, ...], BrowsedRun]] = []
         for source in sources:
@@ -65,7 +69,7 @@ def browse_by_place(
                 yield [without_first(before, start[2] - place[2])]
         for begin in range(at, len(window), RUNS_AT_ONCE):
             yield [each for _, each in window[begin : begin + RUNS_AT_ONCE]]
-        first, runs_max = last + 1, min(runs_max * WINDOW_GROWTH, WINDOW_RUNS_MAX)
+        first, runs_max = last + 1, runs_max * WINDOW_GROWTH
 
 
 def is_in_log_order(queue: Queue, states: Container[MessageState]) -> Steps[bool]:

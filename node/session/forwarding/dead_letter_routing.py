@@ -127,7 +127,7 @@ class DeadLetterRouter:
             head,
             properties,
             dead_letter.reason,
-            dead_letter.ts // 1000,
+            0 if dead_letter.target else dead_letter.ts // 1000,
             arrival,
             dead_letter.target,
         )
@@ -201,7 +201,7 @@ class DeadLetterRouter:
             node.has_version(each.group, Capability.LOSSLESS_MOVES) for each in (record, target or record)
         )
         exchange, key = message.exchange, message.routing_key
-        if dead_letter.reason == DeathReason.REDRIVEN and (
+        if dead_letter.reason in (DeathReason.REDRIVEN, DeathReason.REDRIVEN_DELAYED) and (
             origin := route_before_death(properties, record.name)
         ):
             _, exchange, key = origin

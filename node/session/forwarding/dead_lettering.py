@@ -80,7 +80,7 @@ class Answer(NamedTuple):
 
 
 class DeadLetterBatch:
-    """Consecutive dead letters with the same route. `options` are priority, time to live, BCC keys and move.
+    """Consecutive dead letters with the same route. `options` are priority, time to live, due time, BCC keys and move.
 
     Attributes:
         route: all their targets.
@@ -90,7 +90,12 @@ class DeadLetterBatch:
     """
 
     def __init__(
-        self, first: int, route: RoutePlan, options: tuple[int, int, bytes, Move | None], *, is_moved: bool
+        self,
+        first: int,
+        route: RoutePlan,
+        options: tuple[int, int, int, bytes, Move | None],
+        *,
+        is_moved: bool,
     ) -> None:
         self.first, self.last = first, first - 1
         self.fates: list[tuple[int, int, Exit | SetAside]] = []
@@ -275,7 +280,7 @@ class DeadLetterForwarder:
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
         nothing = DeadLetterBatch(
-            max(first, self._sender.sent + 1), NOWHERE, (0, -1, b"", None), is_moved=False
+            max(first, self._sender.sent + 1), NOWHERE, (0, -1, 0, b"", None), is_moved=False
         )
         nothing.last = last
         nothing.note(nothing.first, last, reason)
@@ -315,7 +320,13 @@ class DeadLetterForwarder:
             if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
                 self._last_unroutable_seq = first + count - 1
                 break
-            options = (prepared.priority, prepared.ttl_ms, prepared.bcc, move if prepared.is_move else None)
+            options = (
+                prepared.priority,
+                prepared.ttl_ms,
+                dead_letter.due_ms,
+                prepared.bcc,
+                move if prepared.is_move else None,
+            )
             if batch is None or batch.route is not route or batch.options != options:
                 following = DeadLetterBatch(number, route, options, is_moved=dead_letter.target > 0)
                 if not (self._may_begin(following, after=batch) and self._is_within_rate(following, packed)):
@@ -447,11 +458,18 @@ class DeadLetterForwarder:
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> Generator[None, Any, Answer | None]:
         """None: a target has moved to another shard."""
-        priority, ttl_ms, bcc, move = batch.options
+        priority, ttl_ms, due_ms, bcc, move = batch.options
         if not batch.plan.has_quorum_priorities:
             priority %= STATED_ZERO
         options = MessageOptions(
-            priority, ttl_ms, source_uid=self._uid, source_low=low, source_seq=batch.first, bcc=bcc, move=move
+            priority,
+            ttl_ms,
+            deliver_at_ms=due_ms,
+            source_uid=self._uid,
+            source_low=low,
+            source_seq=batch.first,
+            bcc=bcc,
+            move=move,
         )
         awaited = enqueue(
             task, batch.plan, batch.packed, options, batch.trace_flags, on_request=self._windows.note_request

@@ -252,7 +252,7 @@ def message_op(
 
     Args:
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
-        selection: the messages. Only DELETE and DELAY find delayed ones.
+        selection: the messages. Before `Behaviour.RELEASE_1_3`, only DELETE and DELAY find delayed ones.
     """
     encoded = b"".join([MESSAGE_RANGE.pack(*each) for each in selection])
     return frame(CommandKind.MESSAGE_OP, MESSAGE_OP_STRUCT.pack(request_id, uid, action, value) + encoded)

@@ -228,7 +228,9 @@ def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    count = yield from message_ops.apply_action(queue, action, value, selection, meta.ts)
+    count = yield from message_ops.apply_action(
+        queue, action, value, selection, meta.ts, version=engine.version
+    )
     engine.unsaved_runs += count
     engine.changed(queue)
     engine.effects.reply(meta, request_id, count)

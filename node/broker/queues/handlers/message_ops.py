@@ -33,26 +33,39 @@ from node.broker.queues.state.runs import (
     last_part,
     size_of,
 )
+from node.broker.version import Behaviour
 
 SelectedRanges = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending and disjoint."""
 
 
+_REASONS_BY_ACTION: Final = {
+    MessageAction.MOVE: (DeathReason.MOVED, DeathReason.MOVED_DELAYED),
+    MessageAction.REDRIVE: (DeathReason.REDRIVEN, DeathReason.REDRIVEN_DELAYED),
+}
 SKIPPED_BLOCKS_MAX: Final = 200
 """Blocks that one step passes by their bounds."""
 
 
 def apply_action(
-    queue: Queue, action: MessageAction, value: int, selection: Sequence[MessageRange], now: int
+    queue: Queue,
+    action: MessageAction,
+    value: int,
+    selection: Sequence[MessageRange],
+    now: int,
+    *,
+    version: int,
 ) -> Steps[int]:
     """Apply an action to the selected messages that are in the queue. Returns their number; see `message_op`."""
-    takes_delayed = action in (MessageAction.DELETE, MessageAction.DELAY)
+    takes_delayed = version >= Behaviour.RELEASE_1_3 or action in (MessageAction.DELETE, MessageAction.DELAY)
     delayed = _DelayedCuts([each for each in selection if each.due_ms and takes_delayed])
     ready = _ReadyCuts(_ranges_by_command(selection))
     yield
     found = yield from delayed.prepare(queue)
     yield from ready.prepare(queue, sum([each.messages for each in selection]) - found)
-    items = delayed.take(queue) + [(now, run) for run in _take_ready(queue, ready)]
+    delayed_items = delayed.take(queue)
+    ready_runs = _take_ready(queue, ready)
+    items = delayed_items + [(now, run) for run in ready_runs]
     runs = [run for _, run in items]
     match action:
         case MessageAction.DELETE:
@@ -70,9 +83,10 @@ def apply_action(
                 else:
                     queue.end_delay(later, now)
         case _:
-            queue.send(
-                runs, DeathReason.MOVED if action == MessageAction.MOVE else DeathReason.REDRIVEN, value, now
-            )
+            reason, reason_if_delayed = _REASONS_BY_ACTION[action]
+            queue.send(ready_runs, reason, value, now)
+            for due, run in delayed_items:
+                queue.send([run], reason_if_delayed, value, due)
     return sum([run[COUNT] for run in runs])
 
 
@@ -120,6 +134,9 @@ class _ReadyCuts:
     def prepare(self, queue: Queue, wanted: int) -> Steps[None]:
         """Cut blocks until `wanted` messages are found. Each message is in one place, so the others have none."""
         blocks = [block for source in queue.ready_sources for block in source.blocks()]
+        # A command that works in pages goes on where the last one has found its first message.
+        start = queue.base.cut_block_hint if queue.base.cut_block_hint < len(blocks) else 0
+        blocks, has_found = blocks[start:] + blocks[:start], False
         for run in [run for source in queue.ready_sources for run in source.unpacked_runs()]:
             wanted -= sum(map(count_of, self.cut_run(run)[1]))
         for passed, block in enumerate(blocks, 1):
@@ -128,6 +145,8 @@ class _ReadyCuts:
                 return
             if (result := self.cut_block(block)) is not None:
                 wanted -= sum(map(count_of, result[0].taken))
+                if not has_found:
+                    queue.base.cut_block_hint, has_found = (start + passed - 1) % len(blocks), True
             if packed.may_have_entries(self._indexes, block) or not passed % SKIPPED_BLOCKS_MAX:
                 yield
 

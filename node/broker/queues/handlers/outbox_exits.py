@@ -40,9 +40,13 @@ class OutboxExits:
         count = sum(map(count_of, runs))
         queue.count_exit(Exit.TAKEN_BACK, count, runs)
         queue.books.received += count
-        if delivered := [run for run in runs if run[RETURNS]]:
+        for letter in self._taken_back:
+            if letter.due_ms:
+                queue.delay(letter.run, letter.due_ms)
+        ready = [each.run for each in self._taken_back if not each.due_ms]
+        if delivered := [run for run in ready if run[RETURNS]]:
             queue.make_ready_again(sorted(delivered))
-        if undelivered := [run for run in runs if not run[RETURNS]]:
+        if undelivered := [run for run in ready if not run[RETURNS]]:
             self._insert(undelivered)
         if queue.unique_ids is not None:
             self._read_ids_again(min([run[LOG_INDEX] for run in runs]), index)

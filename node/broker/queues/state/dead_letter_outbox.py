@@ -31,12 +31,21 @@ class DeathReason(IntEnum):
     MOVED = 5  # these two did not die: an operator moves them to another queue
     REDRIVEN = 6
     HANDED_OVER = 7  # from a shared subscription to the queue of one member
+    MOVED_DELAYED = 8  # like MOVED and REDRIVEN, for a message that is not due yet (`Behaviour.RELEASE_1_3`)
+    REDRIVEN_DELAYED = 9
+
+
+UNDELAYED_REASONS: Final = {
+    DeathReason.MOVED_DELAYED: DeathReason.MOVED,
+    DeathReason.REDRIVEN_DELAYED: DeathReason.REDRIVEN,
+}
 
 
 class DeadLetter(NamedTuple):
     """A run of dead letters that wait to be forwarded.
 
     Args:
+        ts: when they died. For a reason in `UNDELAYED_REASONS`, when they are due.
         target: uid of the queue that they are moved to. 0: they go by the dead letter exchange.
     """
 
@@ -44,6 +53,11 @@ class DeadLetter(NamedTuple):
     ts: int
     run: Run
     target: int = 0
+
+    @property
+    def due_ms(self) -> int:
+        """0: they are not delayed."""
+        return self.ts if self.reason in UNDELAYED_REASONS else 0
 
 
 NumberedDeadLetter = tuple[int, DeadLetter]

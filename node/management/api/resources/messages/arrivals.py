@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.browse import MessageState
 from node.broker.queues.move_room import Misfit, has_length_limit, takes_every_move
 from node.broker.version import Capability
 from node.management.api import errors
@@ -129,7 +130,10 @@ class Arrivals:
         else:
             await self._request.require(Capability.LOSSLESS_MOVES)
             offered = [(each.record, each.size_bytes) for each in messages]
-            misfits = await room_for(self._request, target, offered, ahead=load)
+            delayed = (at for at, each in enumerate(messages) if each.run.state == MessageState.DELAYED)
+            misfits = await room_for(
+                self._request, target, offered, ahead=load, delayed_from=next(delayed, None)
+            )
         by_misfit: dict[Misfit | None, list[FoundMessage]] = {}
         for each, misfit in zip(messages, misfits, strict=True):
             by_misfit.setdefault(misfit, []).append(each)

@@ -13,6 +13,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Milliseconds, takes
 from node.management.api.request import ApiRequest
@@ -145,7 +146,9 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
         raise errors.bad_request("the messages are in this queue")
     if loads.get(target.uid) == FILLED:  # the rest is only counted, so a low limit would only cost requests
         body = body.model_copy(update={"limit": Selection.model_fields["limit"].default})
-    page = await select(request, body, record, changeable=(MessageState.READY,), is_ordered=not is_dry_run)
+    page = await select(
+        request, body, record, changeable=_movable_states(request, record), is_ordered=not is_dry_run
+    )
     arrivals = Arrivals(request, record, page, loads)
     if is_dry_run:
         await arrivals.count(target, page.matches)
@@ -159,7 +162,9 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
 async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
     body, loads = split_loads(request.body(Selection))
-    page = await select(request, body, record, changeable=(MessageState.READY,), is_ordered=not is_dry_run)
+    page = await select(
+        request, body, record, changeable=_movable_states(request, record), is_ordered=not is_dry_run
+    )
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
         origin = route_before_death(each.record.properties, record.name)
@@ -189,6 +194,14 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
             page.repeat()  # the caller learns what is done, and that there is more
             break
     return {"redriven": arrivals.stored, "left": 0, **arrivals.fields()}
+
+
+def _movable_states(request: ApiRequest, record: QueueRecord) -> tuple[MessageState, ...]:
+    return (
+        WAITING
+        if request.view.has_version(record.group, Capability.LOSSLESS_MOVES)
+        else (MessageState.READY,)
+    )
 
 
 async def _target_of(request: ApiRequest, name: str) -> QueueRecord | None:

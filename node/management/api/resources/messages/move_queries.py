@@ -27,12 +27,14 @@ class Load(NamedTuple):
 class QueueRoom(ShardQuery, about="queue_room"):
     """`messages` have the bytes of their bodies and of the rest, and the digests of their unique ids in hex.
 
-    The row has a `Misfit` or None for each, up to the first that finds the queue full.
+    The row has a `Misfit` or None for each, up to the first that finds the queue full. From the message
+    `delayed_from` on, the queue's delayed messages take room too, or they would push each other out when they are due.
     """
 
     uid: int
     messages: list[tuple[int, int, str]]
     ahead: tuple[int, int]
+    delayed_from: int | None = None
 
 
 class MoveProgress(ShardQuery, about="move_progress"):
@@ -62,6 +64,7 @@ async def room_for(
     messages: Sequence[tuple[Record, int]],
     *,
     ahead: Load | None = None,
+    delayed_from: int | None = None,
 ) -> list[Misfit | None]:
     """Why a queue would not store each message now, or None. A message comes with the size of its whole body.
 
@@ -73,7 +76,9 @@ async def room_for(
         offered.append((body_bytes, len(head), unique_id_of(head).hex() if target.settings.is_unique else ""))
         await yield_if_due()
     row = await _query(
-        request, target, QueueRoom([_group_of(request, target)], target.uid, offered, ahead or Load())
+        request,
+        target,
+        QueueRoom([_group_of(request, target)], target.uid, offered, ahead or Load(), delayed_from),
     )
     if row is None:  # the target itself will decide
         return [None] * len(messages)
@@ -109,7 +114,9 @@ async def answer_room(view: NodeView, query: QueueRoom) -> AsyncIterator[list[An
     else:
         room, misfits = MoveRoom(queue, view.log_time(group)), []
         room.reserve(*query.ahead)
-        for body_bytes, head_bytes, digest in query.messages:
+        for at, (body_bytes, head_bytes, digest) in enumerate(query.messages):
+            if at == query.delayed_from:
+                room.reserve(queue.delayed.count, queue.delayed.size_bytes)
             misfit = room.take(
                 body_bytes=body_bytes,
                 head_bytes=head_bytes,

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from node.broker.queues import commands
 from node.broker.version import Capability
 from node.management.api.resources.messages import search
 from node.message.field_types import Decimal
@@ -62,6 +63,42 @@ def test_move_keeps_an_order_that_is_not_that_of_the_log(api: ApiDriver) -> None
     ]
     assert in_pages(api, "move", {"to": "dead"}) == {"moved": 12}
     assert (texts(api), texts(api, "dead")) == ([], NAMES[::-1])
+
+
+def times(api: ApiDriver, queue: str) -> list[tuple[str, int | None]]:
+    return [(each["payload"], each.get("deliver_at_ms")) for each in browse(api, queue)]
+
+
+def test_moved_messages_keep_their_time(api: ApiDriver) -> None:
+    publish_in_reverse(api, 30_000)
+    publish(api, "now")
+    before = times(api, "jobs")
+    assert in_pages(api, "move", {"to": "dead"}) == {"moved": 13}
+    assert (times(api, "jobs"), times(api, "dead")) == ([], before)
+    api.alone.wait(1_000)
+    assert times(api, "dead") == [(name, None) for name, _ in before]
+
+
+def test_delayed_messages_stay_if_they_would_overflow_their_target(api: ApiDriver) -> None:
+    api("PUT", "queues/%2F/short", {"durable": True, "arguments": {"x-max-length": 5}})
+    publish_in_reverse(api, HOUR_MS)
+    assert in_pages(api, "move", {"to": "short"}) == {"moved": 5, "no_room": 7}
+
+
+def test_delayed_message_that_is_taken_back_keeps_its_time(api: ApiDriver) -> None:
+    publish(api, "a", **{"x-delay": 30_000})
+    before, source = times(api, "jobs"), api.core.metadata.topology.queue("/", "jobs")
+    assert source is not None and before[0][1] is not None
+    index, offset, record, _ = map(int, browse(api)[0]["id"].split("-"))
+    selection = [commands.MessageRange(index, offset, record, 1, before[0][1])]
+    api("DELETE", "queues/%2F/dead")
+    api.core.submit(
+        source.group, commands.message_op(0, source.uid, commands.MessageAction.MOVE, 1, selection)
+    )
+    api.alone.wait(100)
+    assert times(api, "jobs") == before
+    api.alone.wait(1_000)
+    assert times(api, "jobs") == [("a", None)]
 
 
 def test_messages_whose_delay_ends_meanwhile_are_removed(api: ApiDriver) -> None:
