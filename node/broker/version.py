@@ -128,6 +128,7 @@ class Capability:
     CONFINED_ROUTES = Behaviour.RELEASE_1_3  # the metadata notes what a token or a server would not allow
     CONTENT_IDS = Behaviour.RELEASE_1_3  # an enqueue command has digests of messages in place of their ids
 
+    LINK_NOTES = Behaviour.RELEASE_1_3  # a changed link takes over what waits for its former value
     IF_SHORT = Behaviour.RELEASE_1_3  # a message can be meant only for queues without a long backlog
     UNLIMITED_SESSIONS = Behaviour.RELEASE_1_3  # the queues of subscribers lose the limit that was a default
     DATED_RETAINED = Behaviour.RELEASE_1_3  # retained messages and wills have times, and the newer one stays

@@ -138,7 +138,7 @@ class LinkChanges:
         memo = kind.memo_for_change(old, kind.parse(vhost, value), record.revision + 1)
         if memo is None:
             return ()
-        if not self._view.has_version(METADATA_GROUP, Capability.CONFINED_ROUTES):
+        if not self._view.has_version(METADATA_GROUP, Capability.LINK_NOTES):
             raise PreconditionFailed(UPGRADE_REFUSAL)
         return save_memo(record, memo)
 
