@@ -137,10 +137,14 @@ class QueueProbed(NamedTuple):
 
 
 class QueueState(NamedTuple):
-    """The counts of a queue, as in declare-ok: ready messages and attached consumers."""
+    """The counts of a queue, as in declare-ok: ready messages and attached consumers.
+
+    `delayed` is for links. It is 0 before `Behaviour.RELEASE_1_3`, because an older node could not read it.
+    """
 
     ready: int
     consumers: int
+    delayed: int = 0
 
 
 MessageCounts = dict[int, dict[int, int]]

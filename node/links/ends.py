@@ -70,6 +70,10 @@ class Source(LinkEnd, Protocol):
         """Messages that were ready a moment ago. None: unknown."""
 
     @property
+    def delayed_count(self) -> int:
+        """Messages that were not due a moment ago. 0 if its broker does not tell, or the link has not asked."""
+
+    @property
     def is_limited(self) -> bool:
         """Whether it is known to hold its backlog back on purpose."""
 

@@ -63,7 +63,7 @@ class LinkOptions:
     Args:
         reconnect_ms: the first delay after a failure. It doubles up to `RECONNECT_MS_MAX`.
         count_max: after so many messages it stops as `DELETED`, with `remaining` 0.
-        ends_with_backlog: without a `count_max`, the backlog at the start is that.
+        ends_with_backlog: without a `count_max`, the backlog at the start is that, with the delayed messages.
         ends_when_empty: it stops as it does after `count_max` when its source has run dry.
         countdown: keeps that count right through failures.
         lifetime_ms: so long after it has begun to run, it stops as it does after `count_max`.
@@ -198,7 +198,7 @@ class Link:
             self._last_waiting_ms = now_ms
         else:
             self._last_unstalled_ms = now_ms
-        if has_work or self._context.budget.is_short:
+        if has_work or self._context.budget.is_short or (source is not None and source.delayed_count):
             self._empty_since_ms = now_ms
         elif (
             now_ms > max(self._empty_since_ms, self._last_progress_ms) + EMPTY_SOURCE_TIMEOUT_MS
@@ -248,7 +248,7 @@ class Link:
         if status.state is State.STOPPED:
             return
         if status.remaining is None and self._options.ends_with_backlog and source is not None:
-            status.remaining = source.backlog
+            status.remaining = None if source.backlog is None else source.backlog + source.delayed_count
         self._send_due_acks()
         if (
             status.remaining == 0

@@ -56,6 +56,7 @@ from node.broker.effects import (
 ) = range(10, 19)
 SESSION_OPENED_WITH_STALE_IDS, DELIVER_MANY = 19, 20
 REFUSED = 21
+QUEUE_STATE_WITH_DELAYED = 22
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -115,8 +116,10 @@ def _encode_reply(
         tag = REFUSED if value.refusals else OVERFLOWED
         numbers += (tag, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
         numbers += (len(value.refusals), *chain.from_iterable(value.refusals)) if value.refusals else ()
+    elif isinstance(value, QueueState) and value.delayed:
+        numbers += (QUEUE_STATE_WITH_DELAYED, request_id, *value)
     elif isinstance(value, QueueState):
-        numbers += (QUEUE_STATE_REPLY, request_id, *value)
+        numbers += (QUEUE_STATE_REPLY, request_id, value.ready, value.consumers)
     elif isinstance(value, SessionOpened):
         numbers += (SESSION_OPENED_WITH_STALE_IDS, *value.stale_ids) if value.stale_ids else (SESSION_OPENED,)
         numbers += (request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
@@ -223,6 +226,7 @@ _DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
     REFUSED: lambda take: Reply(take(), Overflowed(_decode_pairs(take), _decode_refusals(take))),
     GET_REPLY: _decode_get_reply,
     QUEUE_STATE_REPLY: lambda take: Reply(take(), QueueState(take(), take())),
+    QUEUE_STATE_WITH_DELAYED: lambda take: Reply(take(), QueueState(take(), take(), take())),
     DELIVER: _decode_deliver,
     DELIVER_MANY: _decode_deliver_many,
     CANCELLED: lambda take: Cancelled(take()),

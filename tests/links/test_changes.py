@@ -121,6 +121,25 @@ def test_the_drain_of_a_stream_goes_on_from_the_offset_of_its_link(site):
     assert (site.here.bodies("out"), buffers(site)) == (numbered(2), [])
 
 
+def test_a_drain_waits_for_the_delayed_messages_of_its_buffer(site):
+    site.shovel(**TAP)
+    publish(site, "a", b"late", headers={"x-delay": 40_000})
+    site.shovel(seconds=60)
+    assert (site.here.bodies("out"), buffers(site)) == ([b"late"], [])
+
+
+@pytest.mark.parametrize("ready", [0, 2])
+def test_a_shovel_that_ends_with_its_backlog_waits_for_the_delayed_messages(site, ready):
+    client = site.here.queue("in", *numbered(ready))
+    client.publish("in", b"late", headers={"x-delay": 40_000})
+    site.shovel(src_delete_after="queue-length", seconds=20)
+    restart_owner(site)
+    assert (site.row["state"], site.row["remaining"], site.row["stalled_s"]) == ("running", 1, 0)
+    site.wait(30)
+    assert (site.here.bodies("out"), list(site.manager.rows())) == ([*numbered(ready), b"late"], [])
+    assert f"{ready + 1} in all" in site.reports[-1].text
+
+
 def test_another_name_of_the_same_broker_loses_nothing(site):
     site.network.brokers["alias"] = site.there
     site.shovel(**TAP | STUCK)

@@ -174,7 +174,7 @@ def _count_in_buffer(api: ApiClient, buffer: Item) -> int | None:
 def _find_vhost_and_kind(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:
     """The vhost and the kind. It asks for parameters, because an upstream that no policy uses has no link."""
     vhost, name = options.vhost or "/", options.name
-    links = api.get("links", vhost, columns="name,parameter")
+    links = api.get("links", vhost, columns="name,parameter,is_drain")
     kinds = [
         kind
         for kind in COMPONENT_BY_KIND
@@ -184,6 +184,10 @@ def _find_vhost_and_kind(api: ApiClient, options: argparse.Namespace) -> tuple[s
         return vhost, kinds[0]
     if kinds:
         raise RequestError(f"several links have the name {name!r}: add --kind {' or --kind '.join(kinds)}")
+    if owners := [link["parameter"] for link in links if link["name"] == name and link.get("is_drain")]:
+        raise RequestError(
+            f"{name!r} is a part of {owners[0]!r}: name that, and to delete only this part add --former-sources"
+        )
     if upstreams := sorted(
         {link["parameter"] for link in links if link["name"] == name != link["parameter"]}
     ):

@@ -14,6 +14,10 @@ from node.config.textfile import TextError, read_secret_file
 
 COMPONENT_BY_KIND: Final = {"shovel": "shovel", "upstream": "federation-upstream", "bridge": "mqtt-bridge"}
 _DIRECTION_HELP: Final = {"out": "sent there", "in": "fetched from there", "both": "carried both ways"}
+_ONCE_NOTE: Final = (
+    "it deletes itself when it has moved as many messages as wait now, with delayed ones when they are due; "
+    "the node's log then has the count"
+)
 _SHOVEL_KEY_PREFIXES: Final = {"from": "src", "to": "dest"}
 
 
@@ -111,6 +115,8 @@ def _add_shovel(api: ApiClient, options: argparse.Namespace) -> None:
     ):
         raise RequestError("name a destination: --to, --to-queue, --to-exchange or --to-address")
     _put_link_parameter(api, options, "shovel", value)
+    if options.once:
+        print_note(_ONCE_NOTE)
 
 
 def _add_upstream(api: ApiClient, options: argparse.Namespace) -> None:

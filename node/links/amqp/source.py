@@ -37,6 +37,7 @@ from node.message.properties import decode_header
 from node.message.republish import PER_DELIVERY_HEADERS
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import (
+    DELAYED_ARGUMENT,
     LINK_ARGUMENT,
     LinkDeliveries,
     LinkIncarnations,
@@ -61,7 +62,8 @@ CANCEL_WAIT_MS_MAX: Final = 1_000
 class SourceOptions:
     """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
 
-    With `may_poll`, a `Poller` reads an auto-delete queue of RabbitMQ.
+    With `may_poll`, a `Poller` reads an auto-delete queue of RabbitMQ. A link that ends by the length of its source
+    needs `counts_delayed`.
 
     A stream needs a `checkpointer`. With `keeps_offsets` its messages pass `rename_offset_header`.
     """
@@ -76,6 +78,7 @@ class SourceOptions:
     checkpointer: Checkpointer | None = None
     may_poll: bool = False
     keeps_offsets: bool = False
+    counts_delayed: bool = False
 
 
 class AmqpSource(AmqpClient):
@@ -91,6 +94,7 @@ class AmqpSource(AmqpClient):
         self._link = link
         self.is_open = self.is_consuming = self._is_cancelled = False
         self._count: int | None = None  # of the queue's messages
+        self.delayed_count = 0
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._tail_search: TailSearch | None = None
         self._lock: SourceLock | None = None  # from the first `consume` on
@@ -136,8 +140,14 @@ class AmqpSource(AmqpClient):
         self._link.changed()
 
     def _poll(self) -> Script:
-        self._polled_ms = self.context.now_ms()
+        """A message that falls due between the two requests is in both counts, and so in the backlog alone."""
+        self._polled_ms, total = self.context.now_ms(), 0
         try:
+            if self._options.counts_delayed and self.is_numbered and self._cursor is None:
+                reply = yield QueueDeclare(
+                    queue=self._options.queue, passive=True, arguments={DELAYED_ARGUMENT: True}
+                )
+                total = getattr(reply, "message_count", 0)
             reply = yield methods.QueueDeclare(queue=self._options.queue, passive=True)
         except ChannelError as error:
             if error.code != ACCESS_REFUSED:
@@ -145,6 +155,7 @@ class AmqpSource(AmqpClient):
             self._count = None
         else:
             self._count = getattr(reply, "message_count", None)
+            self.delayed_count = max(total - (self._count or 0), 0)
         if self._cursor is not None and self._tail_search is None:
             yield from self._search_tail()
 
@@ -177,7 +188,7 @@ class AmqpSource(AmqpClient):
         elif not self.is_open:
             self.is_open = self._cursor is not None and self._cursor.is_ready()
         elif (self._count is not None or self._cursor is not None) and not self.is_busy:
-            is_idle = not self.backlog and self._delivered_ms < self._polled_ms
+            is_idle = not (self.backlog or self.delayed_count) and self._delivered_ms < self._polled_ms
             if self.context.now_ms() >= self._polled_ms + (IDLE_POLL_MS if is_idle else BUSY_POLL_MS):
                 self.run(self._poll())
         if self._lock is not None:

@@ -128,6 +128,10 @@ class Amqp10Source(TransferReader):
         return 1 if count == 0 and self._partial is not None else count
 
     @property
+    def delayed_count(self) -> int:
+        return 0
+
+    @property
     def is_idle(self) -> bool:
         return not self._unsettled_count and self._partial is None
 

@@ -91,6 +91,7 @@ class ExchangeLink:
             cleanup=self._clean_up,
             prefetch=upstream.prefetch,
             consumer_tag=federated.consumer_tag,
+            counts_delayed=is_drain,
         )
         # A message is a copy, and its binding may be gone by now.
         destination = DestinationOptions([upstream.destination], federated.name, is_mandatory=False)

@@ -119,6 +119,7 @@ def _source(
         checkpointer=checkpointer,
         may_poll=not (tap or settings.consumer_arguments or end.speaks_amqp10),
         keeps_offsets=settings.is_verbatim,
+        counts_delayed=settings.delete_after == QUEUE_LENGTH or (tap is not None and tap.binding is None),
     )
     open_queue = partial(LosslessSource, start.context, options, is_amqp10_stream=end.speaks_amqp10)
     if not end.speaks_amqp10:

@@ -247,7 +247,8 @@ def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
     queue = engine.queues.get(uid)
     if queue is None:
         return _missing_queue_rejection(engine, uid)
-    return QueueState(queue.waiting_count, queue.consumers.attached_count)
+    delayed = queue.delayed.count if engine.version >= Behaviour.RELEASE_1_3 else 0
+    return QueueState(queue.waiting_count, queue.consumers.attached_count, delayed)
 
 
 def _missing_queue_rejection(engine: Engine, uid: int) -> Rejection:

@@ -11,7 +11,12 @@ from node.message.channel_events import Disposition
 from node.protocols.amqp091.session import links
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire import methods
-from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT, LinkPublishes, LinkRelease
+from node.protocols.amqp091.wire.link_methods import (
+    DELAYED_ARGUMENT,
+    INCARNATIONS_ARGUMENT,
+    LinkPublishes,
+    LinkRelease,
+)
 from node.session.channels import consume, settle
 from node.session.channels.commit import commit
 from node.session.channels.holder import ConsumerOptions
@@ -73,7 +78,9 @@ def _queue_declare(channel: AmqpChannel, method: methods.QueueDeclare) -> Script
         flags = {"durable": method.durable, "exclusive": method.exclusive, "auto_delete": method.auto_delete}
         name, state = yield from declare.declare_queue(channel, name, method.arguments, **flags)
     channel.last_queue = name
-    channel.answer(methods.QueueDeclareOk(name, state.ready, state.consumers))
+    counts_delayed = method.passive and method.arguments.get(DELAYED_ARGUMENT) is True
+    count = state.ready + state.delayed if counts_delayed else state.ready
+    channel.answer(methods.QueueDeclareOk(name, count, state.consumers))
 
 
 def _queue_delete(channel: AmqpChannel, method: methods.QueueDelete) -> Script:

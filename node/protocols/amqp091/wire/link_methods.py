@@ -19,6 +19,8 @@ INCARNATIONS_ARGUMENT: Final = "x-warren-incarnations"
 SUBSCRIBERS_QUEUE: Final = "amq.warren.subscribers"
 """Of `LinkPublishes`, and no queue: each message is routed by its own address, but reaches only subscribers. Those are
 exclusive and auto-delete queues, and MQTT's clients. Before release 1.3, it is a queue that is missing."""
+DELAYED_ARGUMENT: Final = "x-warren-with-delayed"
+"""Of a passive queue.declare: count the delayed messages too. Release 1.2 and earlier ones ignore it."""
 _CLASS: Final = 22_354
 
 
