@@ -10,10 +10,10 @@ from node.control.queue_moves import copy_sender
 from node.management.api.resources.messages import moved_ids
 from node.message.properties import BasicProperties
 from node.session.flow_control.output_budget import OutputBudget
-from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
+from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site, move
 from tests.management.api.simulated import SimulatedApi
 from tests.sim.cutovers import cutover
-from tests.sim.steps import client_of, record_of, step, until, wait
+from tests.sim.steps import client_of, record_of, step, wait
 from tests.sweeps import sweep
 
 STREAM = {"x-queue-type": "stream"}
@@ -33,17 +33,6 @@ def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("node.broker.queues.moves.entry_runs.BLOCK_RUNS", 4)
     monkeypatch.setattr(moved_ids, "IDS_PER_QUERY_MAX", 30)
     monkeypatch.setattr("node.broker.queues.state.lane.BLOCK_RUNS", 8)
-
-
-def move(site: Site) -> None:
-    record = record_of(site.cluster)
-    target = record.group % 3 + 1
-    site.begin(target)
-    assert site.rest() == target
-    sources = [
-        core.shards[record.group] for core in site.cluster.cores.values() if record.group in core.shards
-    ]
-    until(site.cluster, lambda: not any(each.is_sealed(record.uid) for each in sources))
 
 
 def add_batches(site: Site, chance: random.Random) -> None:

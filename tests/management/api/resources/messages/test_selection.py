@@ -13,20 +13,19 @@ from node.message.field_types import Decimal
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
-from tests.management.api.resources.messages.test_message_ops import (
+from tests.management.api.resources.messages.operations import (
     MESSAGES,
-    api,  # noqa: F401 - a fixture
+    api,
     browse,
     operate,
     publish,
     reject,
     texts,
 )
-from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
-from tests.management.api.test_moved_messages import move
+from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site, move
 from tests.sim.steps import step
 
-# ruff: noqa: F811 - the fixture `api` is imported
+__all__ = ["api"]
 
 HOUR_MS = 3_600_000
 NAMES = [f"m{number}" for number in range(12)]

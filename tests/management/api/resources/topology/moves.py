@@ -57,6 +57,18 @@ class Site:
         return record_of(self.cluster).group
 
 
+def move(site: Site) -> None:
+    """Move the queue to the next shard, and wait until its former one has let it go."""
+    record = record_of(site.cluster)
+    target = record.group % 3 + 1
+    site.begin(target)
+    assert site.rest() == target
+    sources = [
+        core.shards[record.group] for core in site.cluster.cores.values() if record.group in core.shards
+    ]
+    until(site.cluster, lambda: not any(each.is_sealed(record.uid) for each in sources))
+
+
 def add_user(cluster: SimCluster, name: str, tag: str) -> None:
     cluster.cores[1].submit(0, changes.add_user(0, name, b"", b"", (tag,)))
     cluster.world.wake(cluster.world.nodes[1])
