@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.version import Behaviour
 from node.management.api.resources.messages.key_sample import SampleKeys
+from node.message.properties import BasicProperties
 from tests.management.api.resources.topology.moves import add_user
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimCluster
@@ -35,3 +36,12 @@ def test_sample_says_that_the_replicas_are_too_old(
     monkeypatch.setattr(SampleKeys, "about", "unknown to the others")
     response = far("GET", "queues/%2F/q/keys/sample?by=type")
     assert (response.status, "release 1.1 takes no samples" in response.json["reason"]) == (503, True)
+
+
+def test_if_empty_keeps_a_delayed_message_that_the_shard_does_not_count(cluster: SimCluster) -> None:
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    client.amqp.publish(1, "", "q", b"later", BasicProperties(headers={"x-delay": 600_000}))
+    wait(cluster, 1_000)
+    refused = apis_of(cluster)[1]("DELETE", "queues/%2F/q?if-empty=true")
+    assert (refused.status, refused.json["reason"]) == (400, "queue 'q' in vhost '/' not empty")
