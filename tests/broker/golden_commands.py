@@ -469,7 +469,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (
         1,
         lambda rng: commands.delete_queue(
-            1, rng.choice(list(QUEUES)), **_flags(rng, "if_unused", "if_empty")
+            1, rng.choice(list(QUEUES)), **_flags(rng, "if_unused", "if_empty", "counts_all")
         ),
     ),
     (2, lambda rng: commands.dead_letters_done(rng.choice((2, 4, 8)), rng.randint(1, 30))),

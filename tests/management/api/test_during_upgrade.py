@@ -8,7 +8,7 @@ from node.message.properties import BasicProperties
 from tests.management.api.resources.topology.moves import add_user
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import client_of, declare, record_of, wait
+from tests.sim.steps import client_of, declare, record_of, step, wait
 
 
 @pytest.fixture
@@ -42,6 +42,6 @@ def test_if_empty_keeps_a_delayed_message_that_the_shard_does_not_count(cluster:
     client = client_of(cluster, 1)
     declare(cluster, client, "q", durable=True)
     client.amqp.publish(1, "", "q", b"later", BasicProperties(headers={"x-delay": 600_000}))
-    wait(cluster, 1_000)
+    step(cluster, client, 1_000)
     refused = apis_of(cluster)[1]("DELETE", "queues/%2F/q?if-empty=true")
     assert (refused.status, refused.json["reason"]) == (400, "queue 'q' in vhost '/' not empty")

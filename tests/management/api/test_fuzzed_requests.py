@@ -56,6 +56,8 @@ USUAL: dict[str, Any] = {
     "all": True, "delay_ms": 5,
 }  # fmt: skip
 """What lets a request get past its first checks, by the name of the part or member."""
+OPEN_ENDED = ("/watch", "/news", "/queues/{vhost}/{queue}/deliveries")
+"""Their responses wait for the client to end them."""
 
 
 def with_one_odd(rng: random.Random, value: Any, name: str = "") -> Any:
@@ -79,7 +81,7 @@ def requests(rng: random.Random, openapi: Any, definitions: Any) -> Iterator[tup
     """Method, path and body: for each operation of the API some requests that are right but for one value."""
     for template, operations in openapi["paths"].items():
         for method in ("get", "put", "post", "patch", "delete"):
-            if method not in operations or template in ("/watch", "/news"):  # a stream, which does not end
+            if method not in operations or template in OPEN_ENDED:
                 continue
             operation = operations[method]
             schema = (
@@ -96,7 +98,9 @@ def requests(rng: random.Random, openapi: Any, definitions: Any) -> Iterator[tup
                 if where == "path":
                     parts[rng.choice(names)] = rng.choice(ODD_PARTS)
                 elif where == "query":
-                    query = f"?{rng.choice(words)}={rng.choice(ODD_PARTS)}&use_regex=true&page=1"
+                    query = f"?{rng.choice(words)}={rng.choice(ODD_PARTS)}"
+                    if method == "get":
+                        query += "&use_regex=true&page=1"
                 elif where == "body":
                     body = with_one_odd(rng, body)
                     if isinstance(body, dict) and rng.random() < 0.3 and schema.get("properties"):
