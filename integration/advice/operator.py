@@ -7,7 +7,7 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -48,6 +48,25 @@ class Operator:
         finally:
             process.terminate()
             process.wait(END_S_MAX)
+
+    def run_in_terminal(self, command: str, *, typed: str = "") -> tuple[int, str]:
+        """The exit code, and what the terminal has shown."""
+        screen, device = os.openpty()
+        words, variables = (
+            split_by_shell(command, self.variables),
+            os.environ | self.variables | {"TERM": "xterm"},
+        )
+        with subprocess.Popen(
+            [*fork_server.COMMAND, *words], stdin=device, stdout=device, stderr=device, env=variables
+        ) as process:
+            os.close(device)
+            os.write(screen, typed.encode())
+            shown = b""
+            with suppress(OSError):  # the end of a terminal's output is EIO
+                while data := os.read(screen, 1 << 16):
+                    shown += data
+            os.close(screen)
+        return process.returncode, shown.decode()
 
     def fail(self, command: str, **variables: str) -> str:
         return self.run(command, succeeds=False, **variables)

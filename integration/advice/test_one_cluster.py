@@ -94,6 +94,7 @@ def test_number_of_replicas(operator: Operator) -> None:
 @follows(
     "node/management/doctor/operations.py: backup TARGET",
     "node/cli/commands/backup.py: nodes",
+    "node/cli/commands/backup.py: backup TARGET",
     "node/cli/commands/backup.py: backup list TARGET",
     "node/cli/commands/backup.py: backup verify TARGET",
     "node/cli/commands/backup.py: backup delete TARGET --backup ID",
@@ -104,7 +105,7 @@ def test_backups(operator: Operator) -> None:
     target = str(operator.home / "backups")
     operator.follow(operator.doctor("backups"), "backup", TARGET=target)
     assert wait_for(lambda: not operator.doctor("backups"), READY_S_MAX)
-    operator.run(f"backup {target} --full")
+    operator.follow(operator.run_in_terminal("backup take")[1], "backup", "--full", TARGET=target)
     operator.follow(operator.fail("backup info"), "{}", TARGET=target)
     operator.follow(operator.fail("backup check"), "backup verify", TARGET=target)
     operator.follow(operator.fail("backup recover"), "restore", "--data restored", TARGET=target)
@@ -213,6 +214,8 @@ def test_refused_command_works_after_its_hint(operator: Operator) -> None:
     "node/cli/commands/disks.py: disks",
     "node/cli/commands/disks.py: status",
     "node/config/settings.py: serve --help",
+    "node/config/settings.py: serve --help",
+    "node/cli/commands/queues.py: browse",
     "node/management/api/resources/config/disks.py: nodes",
 )
 def test_hint_leads_to_the_list_with_the_answer(operator: Operator) -> None:
@@ -237,6 +240,9 @@ def test_hint_leads_to_the_list_with_the_answer(operator: Operator) -> None:
         "serve --check --config typo.toml": "--help-settings",
     }.items():
         assert answer in operator.follow(operator.run(command, succeeds=None), "{}"), command
+    operator.follow(operator.fail("serve --check", WARREN_SHRDS="2"), "serve --help")
+    printed = operator.fail("queues keys backlog --by routing-key --key backlog")
+    assert "waits" in operator.follow(printed, "browse", "backlog")
 
 
 @follows("node/cli/parser.py: {} {}")
@@ -286,5 +292,8 @@ def test_command_without_its_finding_runs_and_harms_nothing(operator: Operator, 
     *preparations, command = COMPLETIONS[template]
     for each in preparations:
         operator.run(each)
-    operator.run(command)
+    if command == "top":
+        assert operator.run_in_terminal(command, typed="q\n")[0] == 0
+    else:
+        operator.run(command)
     operator.cluster.check_flows()

@@ -10,6 +10,7 @@ import pytest
 from integration.advice.in_use import ClusterInUse
 from integration.advice.operator import Operator, follows, url_of
 from integration.harness import HOST, READY_S_MAX, wait_for
+from integration.helpers.disk_damage import flip_bodies, store_of
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -24,12 +25,13 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterI
 
 
 @pytest.fixture
-def standby(cluster: ClusterInUse, tmp_path: Path) -> Iterator[ClusterInUse]:
+def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Path) -> Iterator[ClusterInUse]:
     """Its name is that of its user."""
     cluster.node.api("PUT", "users/-west%27s", {"password": "secret", "tags": "standby"})
     settings = STANDBY | {"standby_of": f"http://-west%27s:secret@{HOST}:{cluster.node.http}"}
-    with closing(ClusterInUse(tmp_path / "west", settings, nodes=1)) as standby:
-        standby.node.start()
+    with closing(ClusterInUse(tmp_path / "west", settings, nodes=getattr(request, "param", 1))) as standby:
+        for node in standby.nodes:
+            node.start()
         is_following = wait_for(
             lambda: standby.node.command("standby", "status").returncode == 0, READY_S_MAX, 0.2
         )
@@ -48,6 +50,7 @@ def standby(cluster: ClusterInUse, tmp_path: Path) -> Iterator[ClusterInUse]:
     "cluster/membership/outage.py: recover --lost {}",
     "node/management/alarms/members.py: replicas {}",
     "node/management/doctor/machines.py: status",
+    "node/management/administration.py: status",
 )
 def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     cluster = operator.cluster
@@ -75,10 +78,33 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     assert all(cluster.wait_caught_up(group, first) for group in range(3))
     second.kill()
     third.kill()
-    operator.follow(operator.await_alarm("no_majority", having="n2,n3"), "recover", "--yes")
+    alarm = operator.await_alarm("no_majority", having="n2,n3")
+    assert "majority" in operator.follow(operator.fail("replicas 2"), "status", succeeds=None)
+    operator.follow(alarm, "recover", "--yes")
     operator.await_end("no_majority")
     operator.follow(operator.await_alarm("few_replicas"), "replicas")
     operator.await_end("few_replicas")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
+@follows("node/management/alarms/replicas.py: recover")
+def test_message_is_damaged_on_all_nodes(operator: Operator) -> None:
+    cluster, mark = operator.cluster, b"the one that decays"
+    cluster.declare("spare")
+    with cluster.channel() as channel:
+        for body in (b"before", mark, b"after"):
+            channel.basic_publish("", "spare", body.center(1000, b"."))
+    assert all(cluster.wait_caught_up(cluster.group_of("spare"), node) for node in cluster.nodes)
+    for node in cluster.nodes:
+        node.kill()
+    for node in cluster.nodes:
+        files = [*[each.name for each in store_of(node).glob("journal.*")], "data.mdb"]
+        assert sum(flip_bodies(node, [mark], name) for name in files)
+        node.start()
+    operator.follow(operator.await_alarm("damaged_messages"), "recover", "--yes")
+    operator.await_end("damaged_messages")
+    cluster.wait_ready()
 
 
 @pytest.mark.parametrize("cluster", [{"settings": SMALL_DISK}], indirect=True, ids=["small"])
@@ -152,11 +178,19 @@ def test_switch_is_made_and_abandoned(operator: Operator, standby: ClusterInUse)
     operator.await_end("retired")
 
 
-@follows("node/runtime/standby/status.py: standby promote --force")
+@pytest.mark.parametrize("standby", [3], indirect=True, ids=["three"])
+@follows(
+    "node/runtime/standby/status.py: standby promote --force",
+    "node/cli/commands/standby.py: standby promote --wait-for-replicas",
+)
 def test_standby_takes_the_place_of_a_lost_primary(operator: Operator, standby: ClusterInUse) -> None:
     operator.cluster.node.kill()
     operator.cluster, operator.variables["WARREN_URL"] = standby, url_of(standby.node)
-    operator.follow(operator.await_alarm("standby_behind"), "standby promote")
+    alarm, late = operator.await_alarm("standby_behind"), standby.nodes[-1]
+    late.kill()
+    printed = operator.follow(alarm, "standby promote")
+    late.start()
+    assert "every group has all its replicas" in operator.follow(printed, "standby promote")
     operator.await_end("standby_behind")
     for link in ("tap", "paris"):  # a forced switch pauses them
         operator.run(f"links resume {link}")

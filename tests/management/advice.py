@@ -1,4 +1,7 @@
-"""Tests of an alarm's advice: the alarm comes, the test does what its text says, and the alarm ends."""
+"""Tests of an alarm's advice: the alarm comes, the test does what its text says, and the alarm ends.
+
+A command in that text also needs its row in tests/management/advice_table.py.
+"""
 
 import re
 from collections.abc import Callable, Iterator

@@ -7,13 +7,13 @@ rest.
 
 RUN = (
     "cluster/backup/cut.py: status",
+    "cluster/membership/outage.py: recover",
     "node/backup/take.py: backup delete",
     "node/backup/take.py: backup list",
     "node/backup/take.py: backup list",
     "node/cli/arguments.py: context add",
     "node/cli/certs.py: certs n1 --hosts n1.example.com,10.0.0.1",
     "node/cli/commands/audit.py: status",
-    "node/cli/commands/backup.py: backup TARGET",
     "node/cli/commands/backup.py: backup TARGET",
     "node/cli/commands/backup.py: backup create TARGET",
     "node/cli/commands/backup.py: backup list TARGET",
@@ -27,9 +27,9 @@ RUN = (
     "node/cli/commands/members.py: replicas {}",
     "node/cli/commands/members.py: undrain {}",
     "node/cli/commands/message_ops.py: move",
+    "node/cli/commands/message_ops.py: status",
     "node/cli/commands/mosquitto.py: users change",
     "node/cli/commands/queues.py: audit",
-    "node/cli/commands/queues.py: browse",
     "node/cli/commands/queues.py: logs",
     "node/cli/commands/queues.py: nodes",
     "node/cli/commands/standby.py: standby status",
@@ -51,12 +51,10 @@ RUN = (
     "node/cli/status_summary.py: queues",
     "node/config/model.py: certs",
     "node/config/model.py: replicas",
-    "node/config/settings.py: serve --help",
     "node/control/queue_moves/explanation.py: queues move",
     "node/control/queue_moves/explanation.py: queues move",
     "node/control/queue_moves/explanation.py: queues move",
     "node/links/manager.py: status",
-    "node/management/administration.py: status",
     "node/management/alarms/availability.py: drain {}",
     "node/management/alarms/clients.py: mqtt delete session",
     "node/management/alarms/links.py: links",
@@ -69,6 +67,7 @@ RUN = (
     "node/management/doctor/operations.py: backup TARGET",
     "node/management/effects/settings.py: queues change",
     "node/management/http/page.py: status",
+    "node/management/http/page.py: top",
     "node/management/memory_holders.py: connections close",
     "node/management/memory_holders.py: links pause",
     "node/management/memory_holders.py: mqtt delete",
@@ -88,9 +87,11 @@ RUN = (
     "node/management/scrubs.py: disks scrub",
     "node/management/status.py: disks shrink",
     "node/management/waiting_letters.py: status",
+    "node/runtime/damage/sole_copy.py: recover",
     "node/runtime/local_roster.py: replicas",
     "node/runtime/rabbitmq_compat/settings.py: links add-shovel",
     "node/runtime/restored_start.py: restore",
+    "node/runtime/resync.py: recover",
     "node/runtime/standby/following.py: standby unretire",
     "node/runtime/standby/promotion.py: standby status",
     "node/runtime/standby/promotion.py: standby unretire",
@@ -105,7 +106,6 @@ COMPLETIONS = {
     "audit": ["audit"],
     "backup create TARGET": ["backup create backups"],
     "backup delete": ["backup backups", "backup delete backups --backup latest"],
-    "browse": ["browse backlog"],
     "browse QUEUE --known-as ID": ["browse backlog --known-as 7"],
     "certs n1 --hosts n1.example.com,10.0.0.1": ["certs n1 --hosts n1.example.com,10.0.0.1"],
     "COMMAND --help": ["queues --help"],
@@ -136,23 +136,15 @@ COMPLETIONS = {
     "status --all": ["status --all"],
     "streams forget-offsets": ["streams forget-offsets --all --before 1d"],
     "streams forget-publishers": ["streams forget-publishers --all --before 1d"],
+    "top": ["top"],
     "users change": ["users change spare --password other"],
     "{} --url http://{}": ["status --url http://${WARREN_URL#http://}"],
 }
 """For a command of `RUN`, the lines that a test runs. The last is that command, with what its text leaves open."""
 
 PARSED = (
-    # It needs a damaged group, which integration/faults/ has.
-    "cluster/membership/outage.py: recover",
-    "node/management/alarms/replicas.py: recover",
-    "node/runtime/damage/sole_copy.py: recover",
-    "node/runtime/resync.py: recover",
     # It needs a move that is stuck. tests/management/test_advice.py makes the same request in the simulator.
     "node/management/alarms/members.py: queues move QUEUE --cancel",
-    # It needs a promoted standby of several nodes, which integration/standby/ has.
-    "node/cli/commands/standby.py: standby promote --wait-for-replicas",
-    # It needs a terminal.
-    "node/management/http/page.py: top",
 )
 """These commands are only parsed."""
 
@@ -161,7 +153,6 @@ NO_ADVICE = (
     "node/cli/arguments.py: {} {}",  # the examples of --help, which tests/cli/test_help.py parses
     "node/cli/commands/debug_bundle.py: {} at {}",
     "node/cli/commands/debug_bundle.py: doctor",
-    "node/cli/commands/message_ops.py: status shows no repair",
     "node/cli/dev/options.py: serve",
     "node/cli/dumps/properties.py: dump wrote it: delete that field",
     "node/cli/load_generator.py: bench",

@@ -20,7 +20,7 @@ WHY_LEFT = {
     "duplicates": "with an x-deduplication-header that is in {target} already: remove them, or try again later",
     "would_expire": "that would expire at once in {target}: raise its message-ttl, and repeat the command",
     "target_gone": "that came back, because {target} was deleted",
-    "unreadable": "unreadable for now: repeat the command when warren status shows no repair",
+    "unreadable": "unreadable for now: repeat the command when `warren status` shows no repair",
 }
 """By the number of the API that counts selected messages that stay in their queue."""
 
