@@ -8,6 +8,7 @@ from cluster.membership.stall_detector import LATE_MS
 from cluster.replication.envelope import Health
 from cluster.roster import node_name_of
 from cluster.timeouts import FAILOVER_MS_MAX
+from node.command_line import warren_command
 from node.management.alarms.context import AlarmContext
 from node.management.finding import Finding
 
@@ -39,7 +40,7 @@ def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) 
             effect = "it gives up its leaderships"
             effect += " and disconnects its clients" if Health.STALLED in report.health else ""
             if context.health.outage().can_drain([node_name_of(name)]):
-                remedy += f"; or take it out with `warren drain {node_name_of(name)}`"
+                remedy += f"; or take it out with `{warren_command('drain', node_name_of(name))}`"
         yield Finding(f"{fact}; {effect};", remedy, context.onsets.note("stall", node, cause))
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from cluster.roster import LeaveReason, Member, State
+from node.command_line import warren_command
 from node.control.queue_moves.transfers import Activity
 from node.management.alarms.context import AlarmContext
 from node.management.finding import Finding
@@ -47,7 +48,9 @@ def check_moves(context: AlarmContext) -> Iterator[Finding]:
         since_ms = context.onsets.note("move", move.kind, move.node, progress)
         name = f"the {_MOVE_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
         if move.waits_for and context.now_ms - since_ms > MOVE_WAITING_MS_MAX:
-            cancel = f", or cancel it with `warren undrain {move.node}`" if move.kind == "drain" else ""
+            cancel = ""
+            if move.kind == "drain":
+                cancel = f", or cancel it with `{warren_command('undrain', str(move.node))}`"
             yield Finding(f"{name} waits because {move.waits_for};", f"remove that cause{cancel}", since_ms)
         elif move.groups_done is not None and context.now_ms - since_ms > MOVE_STALLED_MS_MAX:
             problem = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done;"
@@ -78,7 +81,7 @@ def check_replica_count(context: AlarmContext) -> Iterator[Finding]:
     is_unintended = has_lost_nodes or roster.replicas > roster.formation.replicas
     if nodes < roster.replicas and is_unintended and not context.moves:
         problem = f"the shards have {nodes} of the {roster.replicas} replicas that they should have:"
-        yield Finding(problem, f"add nodes, or accept it with `warren replicas {nodes}`")
+        yield Finding(problem, f"add nodes, or accept it with `{warren_command('replicas', str(nodes))}`")
 
 
 def check_failure_domains(context: AlarmContext) -> Iterator[Finding]:
