@@ -217,6 +217,24 @@ def test_subscribers_get_each_message_once_and_so_do_durable_queues(pair: Pair, 
     assert not any(name.startswith(RELAY_PREFIX) for name in queue_names(new))
 
 
+def test_relay_drops_the_binding_that_would_starve_an_alternate_exchange(old: Node, new: Node) -> None:
+    fill(old, "rest", 0)
+    keys = ["", "a~b", "typed", "a/b %2F#ü", ".."]
+    with channel_to(old, "shop") as channel:
+        arguments = {"alternate-exchange": "amq.fanout"}
+        channel.exchange_declare("prices", "direct", durable=True, auto_delete=False, arguments=arguments)
+        channel.queue_bind("rest", "amq.fanout")
+        channel.queue_declare("mine", exclusive=True)
+        for key in keys:
+            channel.queue_bind("mine", "prices", key, arguments={"n": 1} if key == "typed" else None)
+        with migrate(old, new) as command:
+            command.wait_until(lambda: relay_keys(old) == {("prices", key) for key in keys})
+            channel.queue_delete("mine")
+            command.wait_until(lambda: not relay_keys(old))
+            channel.basic_publish(Message("unwanted"), "prices", "")
+            command.wait_until(lambda: links(new, "forwarded").get("rest") == 1)
+
+
 def test_relay_of_a_killed_command_is_bounded_and_goes_with_stop(old: Node, new: Node) -> None:
     with channel_to(old, "shop") as channel:
         channel.queue_declare("mine", exclusive=True)

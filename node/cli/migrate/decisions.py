@@ -336,17 +336,25 @@ def without_own_connections(
 
 
 def is_drained(survey: Survey, decisions: Mapping[QueueName, Decision]) -> bool:
-    """Whether the old broker has no client, and nothing that is still to move. A count that is unknown is not 0."""
+    """Whether the old broker has no client, and nothing that is still to move."""
     if survey.clients or any(each.pending for each in survey.shovels.values()):
         return False
-    if any(each.messages != 0 for each in survey.delayed):
+    if has_messages_to_move(survey, decisions):
         return False
     for name, old in survey.old.items():
         has_shovel = name in survey.shovels and not survey.shovels[name].is_paused
-        is_busy = old.messages != 0 or old.is_down or old.doubt or old.consumers > has_shovel
+        is_busy = old.is_down or old.consumers > has_shovel
         if is_busy and decisions[name].verdict in (Verdict.MOVES, Verdict.WAITS):
             return False
     return True
+
+
+def has_messages_to_move(survey: Survey, decisions: Mapping[QueueName, Decision]) -> bool:
+    """A count that is unknown is not 0."""
+    return any(each.messages != 0 for each in survey.delayed) or any(
+        (old.messages != 0 or old.doubt) and decisions[name].verdict in (Verdict.MOVES, Verdict.WAITS)
+        for name, old in survey.old.items()
+    )
 
 
 class QuietPeriod:

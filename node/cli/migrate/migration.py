@@ -24,6 +24,7 @@ from node.cli.migrate.decisions import (
     Verdict,
     compensating_arguments,
     decide,
+    has_messages_to_move,
     is_drained,
     without_own_connections,
 )
@@ -228,8 +229,10 @@ class Migration:
         survey = self._survey(is_final=True)
         decisions = decide(survey, self._options.choices)
         if self._adjust_queue_arguments(survey) or not is_drained(survey, decisions):
-            self._report.progress(survey, decisions)
-            self._quiet_period.reset()  # the shovels run again
+            # The connections of the paused shovels may still be listed, which is no reason to run those again.
+            if has_messages_to_move(survey, decisions):
+                self._report.progress(survey, decisions)
+                self._quiet_period.reset()
             return False
         self._mismatch_count = sum(each.verdict is Verdict.DIFFERS for each in decisions.values())
         self._report.notes(
