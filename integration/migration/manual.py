@@ -12,6 +12,7 @@ from typing import Any
 
 import amqp
 import pytest
+from amqp import Message
 
 from bench.clusters import SCRATCH
 from bench.rabbitmq import Missing, RabbitMq, installed_version
@@ -25,6 +26,7 @@ STOP, BACK = find_block("docs/migrating-from-rabbitmq.md", "15672 --stop").split
 VARIABLE = EXPORT.split()[1].partition("=")[0]
 PASSWORD = "hunter2/@#ü"
 EVERYTHING = dict.fromkeys(("configure", "write", "read"), ".*")
+SOON = ("--settle", "1")
 WAIT_S_MAX = 90
 MQTT_OFFSET = 8
 """From the AMQP port of a node of `rabbitmq_pair` to its port for MQTT."""
@@ -86,6 +88,22 @@ def channel_to(node: Node, vhost: str, user: str = "guest", *, confirms: bool = 
         f"{HOST}:{node.amqp}", user, user, virtual_host=vhost, confirm_publish=confirms
     ) as connection:
         yield connection.channel()
+
+
+def fill(node: Node, queue: str, count: int, arguments: Any = None, *, auto_delete: bool = False) -> None:
+    with channel_to(node, "shop") as channel:
+        channel.queue_declare(queue, durable=True, auto_delete=auto_delete, arguments=arguments)
+        for number in range(count):
+            channel.basic_publish(Message(str(number)), "", queue)
+
+
+def ready(node: Node, *queues: str) -> list[int]:
+    with channel_to(node, "shop") as channel:
+        return [channel.queue_declare(queue, passive=True).message_count for queue in queues]
+
+
+def links(node: Node, field: str = "state") -> dict[str, Any]:
+    return {row["name"].removeprefix("migrate:"): row[field] for row in node.api("GET", "links")}
 
 
 class Command:

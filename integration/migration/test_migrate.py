@@ -16,18 +16,21 @@ from integration.migration.manual import (
     EVERYTHING,
     INSPECT,
     PASSWORD,
+    SOON,
     START,
     STOP,
     Command,
     add_vhost,
     channel_to,
+    fill,
+    links,
+    ready,
     real_rabbitmq,
 )
 from node.cli.migrate.probe import PIPELINED_MAX, Probe
 from node.links.uri import Uri
 
 pytestmark = pytest.mark.timeout(300)
-SOON = ("--settle", "1")
 STREAM = {"x-queue-type": "stream"}
 PROPERTIES = {
     "user_id": "anna",
@@ -59,22 +62,6 @@ def shop(old: Node) -> Iterator[None]:
     add_vhost(old, "shop")
     yield
     old.api("DELETE", "vhosts/shop")
-
-
-def fill(node: Node, queue: str, count: int, arguments: Any = None, *, auto_delete: bool = False) -> None:
-    with channel_to(node, "shop") as channel:
-        channel.queue_declare(queue, durable=True, auto_delete=auto_delete, arguments=arguments)
-        for number in range(count):
-            channel.basic_publish(Message(str(number)), "", queue)
-
-
-def ready(node: Node, *queues: str) -> list[int]:
-    with channel_to(node, "shop") as channel:
-        return [channel.queue_declare(queue, passive=True).message_count for queue in queues]
-
-
-def links(node: Node, field: str = "state") -> dict[str, Any]:
-    return {row["name"].removeprefix("migrate:"): row[field] for row in node.api("GET", "links")}
 
 
 def test_steps_of_the_manual(old: Node, new: Node, shop: None) -> None:

@@ -18,15 +18,18 @@ from bench.rabbitmq import RabbitMq
 from integration.harness import HOST, Node, wait_for
 from integration.migration.manual import (
     MQTT_OFFSET,
+    SOON,
     START,
     STOP,
     WAIT_S_MAX,
     Command,
     add_vhost,
     channel_to,
+    fill,
+    links,
     rabbitmq_pair,
+    ready,
 )
-from integration.migration.test_migrate import SOON, fill, links, ready
 from integration.mqtt.cluster import MqttCluster
 from node.cli.migrate.decisions import RELAY_PURPOSE
 from node.cli.migrate.probe import Probe

@@ -159,10 +159,13 @@ class Relays:
             )
 
     def _unbind(self, row: Item) -> None:
+        key = row["properties_key"]
+        if (
+            key in (".", "..") and not self._old_broker.is_warren
+        ):  # RabbitMQ would resolve that part of the path
+            key = key.replace(".", "%2E")
         with suppress(NotFound):
-            self._old_broker.api.delete(
-                "bindings", row["vhost"], "e", row["source"], "q", self.queue, row["properties_key"]
-            )
+            self._old_broker.api.delete("bindings", row["vhost"], "e", row["source"], "q", self.queue, key)
 
 
 def _subscriber_queues(queues: Mapping[QueueName, Queue], vhost: str) -> set[str]:

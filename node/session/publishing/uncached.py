@@ -226,10 +226,10 @@ def _plan_for_subscribers(session: ClientSession, messages: MessageCursor) -> Ro
     more_keys = tuple(routing_keys_in(copied[:COPY_KEYS_MAX])) if isinstance(copied, list) else ()
     if error := topic_error(session, "write", exchange, more_keys):
         raise error
-    mqtt = session.node.metadata.subscribers
+    of_topics = session.node.metadata.subscribers
 
     def is_subscriber(queue: QueueRecord) -> bool:
-        return queue.owner is not None or queue.auto_delete or mqtt.queue(queue.uid) is not None
+        return queue.owner is not None or queue.auto_delete or of_topics.queue(queue.uid) is not None
 
     return session.context.router.plan(
         session.plans, exchange, (routing_key, *more_keys), messages,
