@@ -27,6 +27,8 @@ ARGUMENT_VALUES_MAX: Final = 4096
 keeps them and reads them again and again. Real tables have a dozen."""
 ARGUMENTS_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT
 """Of a policy, or of a change of a queue's arguments. They do not travel in a frame, which bounds all other tables."""
+DELIVER_AT_MS_MAX: Final = 253_402_300_799_999
+"""The end of a delay: that of the year 9999."""
 COPY_KEYS_MAX: Final = 4096
 """Entries in each of the headers CC and BCC. To route one costs as much as to route a message."""
 DESCRIPTION_SIZE_MAX: Final = 65_536

@@ -144,6 +144,9 @@ class ApiClient:
     def get(self, *path: str, **query: str) -> Any:
         return self._parse(self._request("GET", path, query=query), "GET", path)
 
+    def get_bytes(self, *path: str, **query: str) -> bytes:
+        return self._request("GET", path, query=query).body
+
     def poll(self, *path: str, report: Callable[[str], None], **query: str) -> Iterator[Any]:
         """GET again and again; see `repeat`."""
         return self.repeat(lambda: self.get(*path, **query), report=report)
@@ -200,6 +203,9 @@ class ApiClient:
         response = self._request("POST", path, body=body, query=query)
         return self._parse(response, "POST", path) if response.body else None
 
+    def post_bytes(self, *path: str, data: bytes, **query: str) -> Any:
+        return self._parse(self._request("POST", path, body=data, query=query), "POST", path)
+
     @contextlib.contextmanager
     def stream(self, *path: str, body: object) -> Iterator[HTTPResponse]:
         """POST, for a response that is too long for memory."""
@@ -222,7 +228,12 @@ class ApiClient:
         headers: Mapping[str, str] | None = None,
     ) -> Response:
         send = send_and_wait if self.is_patient else send_request
-        request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
+        if isinstance(body, bytes):
+            request = Request(
+                method, encode_path(path, query), body, {"Content-Type": "application/octet-stream"}
+            )
+        else:
+            request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
         response = send(self.target, request, timeout_s=self.timeout_s)
         if self._former_password is not None and _is_failed_login(response):
             # An earlier release may have bootstrapped the cluster, and stored the password with its byte order mark.

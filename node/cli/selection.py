@@ -3,8 +3,9 @@
 import argparse
 import sys
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
+from functools import partial
 from itertools import count as count_from
 from typing import Any
 
@@ -87,6 +88,7 @@ class Reading:
     Args:
         query: the parameters of `.../messages`, such as those of `filters_of`.
         count: how many at most.
+        fetch: gets the page for some parameters, in place of that resource.
 
     Attributes:
         unreadable: selected messages, or such as may be, that the cluster could not read.
@@ -94,10 +96,15 @@ class Reading:
     """
 
     def __init__(
-        self, api: ApiClient, options: argparse.Namespace, query: Mapping[str, Any], count: int | None = None
+        self,
+        api: ApiClient,
+        options: argparse.Namespace,
+        query: Mapping[str, Any],
+        count: int | None = None,
+        *,
+        fetch: Callable[..., Item] | None = None,
     ) -> None:
-        self._api = api
-        self._path = ("queues", options.vhost or "/", options.queue, "messages")
+        self._fetch = fetch or partial(api.get, "queues", options.vhost or "/", options.queue, "messages")
         self._query = {**query, "order": "complete"}
         self._count = count
         self.unreadable = 0
@@ -114,7 +121,7 @@ class Reading:
             seen.execute("create table ids (id text primary key) without rowid")
             while cursor is not None and not self.has_more:
                 count = PAGE_MESSAGES_MAX if has_repeats else min(max(left, 1), PAGE_MESSAGES_MAX)
-                page = self._api.get(*self._path, **self._query, count=str(count), **{"from": cursor})
+                page = self._fetch(**self._query, count=str(count), **{"from": cursor})
                 new = [
                     each
                     for each in page["messages"]

@@ -7,6 +7,7 @@ from node.management.api.request import ManagedNode
 from node.management.api.resources.messages.bounds import QueueEnd, answer_queue_end
 from node.management.api.resources.messages.key_sample import SampleKeys, answer_sample
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
+from node.management.api.resources.messages.loads import NextNumber, answer_next_number
 from node.management.api.resources.messages.move_queries import (
     ForwardingCounts,
     MoveProgress,
@@ -42,6 +43,7 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(ForwardingCounts, partial(answer_progress, view))
     queries.serve(MoveProgress, partial(answer_progress, view))
     queries.serve(QueueRoom, partial(answer_room, view))
+    queries.serve(NextNumber, partial(answer_next_number, view))
     queries.serve(ShardKeys, partial(answer_keys, view))
     queries.serve(SampleKeys, partial(answer_sample, view))
     queries.serve(AuditPages, partial(answer_pages, view, managed.changes))

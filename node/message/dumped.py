@@ -4,7 +4,9 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-MEDIA_TYPE: Final = "application/vnd.warren.messages"
+BATCH_MESSAGES_MAX: Final = 1000
+BATCH_BYTES_MAX: Final = 1 << 20
+"""Of one request of a load. A larger message travels alone."""
 
 _HEAD: Final = struct.Struct(">IQ?Qq")
 """The length of the record, and the other fields of a `DumpedMessage`. The record follows."""

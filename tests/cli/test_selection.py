@@ -61,7 +61,9 @@ def test_reschedule_does_not_chase_its_messages_in_an_old_cluster(peer: type[Pee
 def test_browse_shows_no_message_twice(
     peer: type[Peer], capsys: Capture, count: int, *, has_more: bool
 ) -> None:
-    a, b, c = [{"id": name} for name in "abc"]
+    a, b, c = [
+        {"id": name, "payload": "", "payload_encoding": "string", "payload_bytes": 0} for name in "abc"
+    ]
     answer(peer, {"messages": [a, c], "next": "1"}, {"messages": [a], "next": "2"}, {"messages": [b, c]})
     assert main(["browse", "orders", "--json", "--count", str(count)]) == 0
     out, err = capsys.readouterr()

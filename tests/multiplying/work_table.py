@@ -204,6 +204,14 @@ SHARD_ROWS = (
     Row(K.ATTACH_READER, lambda _: streams.attach_reader(attach(NEW), Seek(Whence.FIRST), b"new")),
     Row(K.ATTACH_LINK, lambda _: _ATTACH_LINK, _FIND_LINK),
     Row(K.RELEASE_LINK, lambda _: _ATTACH_LINK + links.release_link(Q, LINK), _FIND_LINK),
+    Row(
+        K.SKIP_NUMBERS,
+        lambda _: (
+            enqueue_with([Q], 1, records(1), source_uid=links.sequence_of(1))
+            + links.skip_numbers(Q, links.sequence_of(1), 9)
+        ),
+        _PUBLISH,
+    ),
     Row(K.TRACE, lambda _: commands.trace({1: TRACE_FLAG}) + enqueue([Q], 3, records(3)), _PUBLISH),
     Row(K.VOUCH, lambda _: commands.confirm_liveness(1, NEW)),
     Row(K.DETACH, lambda _: commands.detach(1, FIRST) + commands.detach(1, MANY)),

@@ -9,7 +9,15 @@ from dataclasses import replace
 from typing import Any
 
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.message.field_types import FieldValue, Long, LongstrBytes, Table, Timestamp, cut_to_shortstr
+from node.message.field_types import (
+    LONG_MAX,
+    FieldValue,
+    Long,
+    LongstrBytes,
+    Table,
+    Timestamp,
+    cut_to_shortstr,
+)
 from node.message.properties import BasicProperties
 
 REASONS = {
@@ -118,6 +126,26 @@ def without_deaths(properties: BasicProperties) -> BasicProperties:
     return replace(
         properties, headers={name: value for name, value in properties.headers.items() if name != "x-death"}
     )
+
+
+def has_valid_deaths(headers: Table) -> bool:
+    """Whether a broker could have written their x-death, so that the functions here may trust it."""
+    deaths = headers.get("x-death")
+    return isinstance(deaths, list) and all(map(_is_valid_death, deaths))
+
+
+def _is_valid_death(table: FieldValue) -> bool:
+    match table:
+        case {
+            "count": int(count),
+            "reason": str(),
+            "queue": str(),
+            "exchange": str(),
+            "routing-keys": list([str() | LongstrBytes(), *_]),
+        }:
+            return 0 <= count < LONG_MAX // 2
+        case _:
+            return False
 
 
 def is_cycle(queue: str, properties: BasicProperties) -> bool:

@@ -36,6 +36,8 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
         "node.cli.commands.browse:add_browse": ("browse",),
         "node.cli.commands.trace:add_trace": ("trace",),
         "node.cli.commands.message_ops:add_message_ops": ("remove", "move", "redrive", "reschedule"),
+        "node.cli.commands.dump:add_dump": ("dump",),
+        "node.cli.commands.load:add_load": ("load",),
         "node.cli.commands.replay:add_replay": ("replay",),
     },
     "control access": {

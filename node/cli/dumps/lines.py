@@ -10,6 +10,7 @@ from typing import Any, Final
 from node.cli.dumps import values
 from node.cli.dumps.properties import CACHEABLE_BYTES_MAX, encode_properties, show_properties
 from node.cli.dumps.values import BadValue
+from node.limits import DELIVER_AT_MS_MAX
 from node.message.content_header import ORIGINAL
 from node.message.dumped import DumpedMessage
 from node.message.records import joined_record, parts_of
@@ -21,7 +22,6 @@ _FIELDS: Final = (
     *("arrived_at_ms", "offset", "header_types", "exact_headers", "checksum"),
 )
 _KNOWN_FIELDS: Final = frozenset(_FIELDS)
-_TIME_MS_MAX: Final = 253_402_300_799_999
 _AMQP10_VALUE: Final = b"\x00\x53\x77"
 """Begins a body that is a value of AMQP 1.0, such as the text of a JMS message."""
 _ENCODED_BODY_TYPE: Final = b"\x08amqp-1.0"
@@ -139,6 +139,6 @@ def _read_time(line: dict[str, Any]) -> int:
     given = line.get("deliver_at_ms")
     if given is None:
         return 0
-    if type(given) not in (int, float) or not 0 <= given <= _TIME_MS_MAX:
+    if type(given) not in (int, float) or not 0 <= given <= DELIVER_AT_MS_MAX:
         raise BadValue("deliver_at_ms must be a number of milliseconds since 1970, up to the year 9999")
     return int(given)

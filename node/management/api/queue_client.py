@@ -4,7 +4,7 @@ It takes only what AMQP could carry, so that a client of AMQP can name and get a
 """
 
 import asyncio
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
@@ -17,6 +17,7 @@ from node.errors import PreconditionFailed
 from node.management.api.internal_client import InProcessConnection, InternalClient
 from node.message import codec
 from node.message.channel_events import Deliveries, Disposition, Publish, Request, Settle
+from node.message.dumped import DumpedMessage
 from node.message.field_types import Reader, encode_shortstr
 from node.message.properties import BasicProperties, encode_header
 from node.message.published_run import MANDATORY_FLAG
@@ -31,6 +32,8 @@ from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import Handshake
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
+from node.session.publishing import loading
+from node.session.publishing.loading import LoadNumbering
 from node.session.topology import declare
 
 METHOD_OVERHEAD_BYTES: Final = 7
@@ -115,6 +118,15 @@ class QueueClient(InternalClient):
         is_accepted = await self.ask(Publish(self._core, [message.run()], 1))
         return self._core.is_routed, is_accepted
 
+    async def load(self, queue: str, sequence: int, first: int, messages: Sequence[DumpedMessage]) -> int:
+        """Store messages with the numbers from `first` on. Returns how many of the first the queue has taken."""
+        numbering = LoadNumbering(sequence, first, first, queue, lambda _: None, messages=messages)
+        await self.ask(Request(self._core, _Call("queue", queue, partial(_begin_load, numbering=numbering))))
+        self._core.confirmed_count = 0
+        all_answered = _Call("queue", queue, lambda channel: channel.await_confirms(channel))
+        await self.ask(Publish(self._core, numbering.runs(), 1), Request(self._core, all_answered))
+        return self._core.confirmed_count
+
     async def get(self, queue: str, *, no_ack: bool = False) -> FetchedMessage | None:
         fetched: FetchedMessage | None = await self.run(_get, "queue", queue, no_ack=no_ack)
         return fetched
@@ -145,6 +157,12 @@ def _change_binding(
     )
 
 
+def _begin_load(channel: ClientChannel, numbering: LoadNumbering) -> Script:
+    loading.prepare_session(channel.session)
+    channel.numbering = numbering
+    yield from ()
+
+
 def _get(channel: ClientChannel, queue: str, *, no_ack: bool) -> Generator[None, Any, FetchedMessage | None]:
     if (got := (yield from consume.get(channel, queue, no_ack=no_ack))) is None:
         return None
@@ -171,9 +189,14 @@ class _Connection(InProcessConnection):
     number = 1
     session: Any = None
     is_routed = True
+    confirmed_count: int | None = None
+    """Of a load. None: a confirm answers the only message."""
 
-    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:  # noqa: ARG002 - there is only one
-        self.answer(ok)
+    def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
+        if self.confirmed_count is None:
+            self.answer(ok)
+        elif ok:
+            self.confirmed_count += sum([last - first + 1 for first, last in ranges])
 
 
 class _Channel(ClientChannel):

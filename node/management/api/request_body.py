@@ -34,6 +34,8 @@ NOT_JSON_REASON: Final = "failed_to_parse_json"
 IMPORT_IN_PARTS_HINT: Final = "; `warren definitions import` sends definitions of any size, in parts"
 STALL_CHECKS_MAX: Final = 8
 """While others wait for its memory, a body must arrive within so many checks."""
+MESSAGE_COPIES: Final = 2
+"""Of a body with messages: it is kept while they are cut out of it."""
 FOUR_BYTE_CHAR_PREFIXES: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
 """How the characters that take four bytes begin. All characters of a text take as many as its widest."""
 
@@ -90,7 +92,11 @@ class Bodies:
         """Count a body at the size of its text. Raises 503 unless the texts and their values fit."""
         is_ascii = raw.isascii() and rb"\u" not in raw
         width_bytes = 1 if is_ascii else 4 if any(start in raw for start in FOUR_BYTE_CHAR_PREFIXES) else 2
-        self._budget.set(body, user, len(raw) * width_bytes)
+        self.charge(body, user, len(raw) * width_bytes, free_bytes)
+
+    def charge(self, body: StreamReader, user: Tenant, size_bytes: int, free_bytes: int) -> None:
+        """Count a body that was read. Raises 503 unless twice as much fits."""
+        self._budget.set(body, user, size_bytes)
         self._changed.set()
         if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_within_share(user):
             raise ResourceError("low on memory: no room for so large a body now; try again, or send less")
@@ -118,17 +124,23 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
         advice = IMPORT_IN_PARTS_HINT
+    inputs = resource.inputs(request.method)
+    if inputs.has_messages:
+        bytes_max += request.node.amqp_options.message_size_bytes_max
     # An import may take minutes, for which the others cannot wait. Only administrators send one.
     user = None if resource.is_bulk else Tenant("", request.caller.name)
     raw = await _read(http, bytes_max, bodies, user)
     if raw is None:
         raise errors.ApiError(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
+    if inputs.has_messages and user is not None:
+        bodies.charge(http.content, user, MESSAGE_COPIES * len(raw), request.view.free_memory_bytes())
+        return bytes(raw)
     if user is None:
         raw = uploaded_file(http.headers.get("Content-Type", ""), raw)
     elif len(raw) > ONE_SHOT_BYTES_MAX:
         bodies.weigh(http.content, user, raw, request.view.free_memory_bytes())
     repeated: list[str] = []
-    is_exact = issubclass(resource.inputs(request.method).body or Model, ExactModel)
+    is_exact = issubclass(inputs.body or Model, ExactModel)
     try:
         content = (
             await read_json(raw, values_max, repeated.append if resource.is_bulk or is_exact else None)

@@ -225,6 +225,11 @@ class BackPressure:
     def _is_blocked_publisher(self, session: ClientConnection) -> bool:
         return (session.has_published or session.core.has_backlog) and self.has_alarm(session)
 
+    def block_reason(self, vhost: str) -> str | None:
+        """Why the publishers of a vhost are blocked, if they are."""
+        block = self.blocks.get(None) or self.blocks.get(vhost)
+        return None if block is None else block.reason
+
     def has_alarm(self, session: ClientConnection) -> bool:
         """Whether this client must wait before it publishes more."""
         return bool(self.blocks) and session.kind is not HTTP_API and self._block_of(session) is not None

@@ -15,6 +15,7 @@ from node.broker.queues.commands import pack_bcc_keys
 from node.broker.queues.death_headers import routing_keys_in
 from node.errors import PreconditionFailed
 from node.limits import COPY_KEYS_MAX
+from node.limits import DELIVER_AT_MS_MAX as DELIVER_AT_MS_MAX  # noqa: PLC0414 - part of this module
 from node.message.content_header import DELIVERY_TIME_HEADER
 from node.message.field_types import (
     Byte,
@@ -48,8 +49,6 @@ CACHEABLE_BYTES_MAX = 512
 """The longest of them, encoded."""
 DELAY_MS_MAX = (1 << 32) - 1
 """As the plugin for delayed messages takes at most."""
-DELIVER_AT_MS_MAX = 253_402_300_799_999
-"""The end of the year 9999."""
 DEDUP_ID_BYTES_MAX = 255
 
 _new_tuple = tuple.__new__  # makes a named tuple in a third of the time

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.broker.effects import ALL_REFUSED, Overflowed
+from node.broker.queues.commands.publishing import Move
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.field_types import encode_shortstr
 from node.message.published_run import MANDATORY_FLAG, PublishedRun
@@ -74,6 +75,11 @@ class NumberedBundler(Bundler):
     def next_identity(self) -> tuple[int, int]:
         return self._numbering.sequence, self._numbering.next_number
 
+    @property
+    def _move(self) -> Move | None:
+        """Of the next message. Those of a link arrive as published ones do."""
+        return None
+
     def add(
         self,
         plan: RoutePlan,
@@ -113,12 +119,16 @@ class NumberedBundler(Bundler):
         if not self._receipts or self._receipts[-1].ranges[0][1] + 1 != self.next_seq:
             return False
         bundle = self._receipts[-1].bundles[0]
-        return bundle.plan is plan and bundle.packed_bytes + packed_bytes <= RUN_BYTES_MAX_DEFAULT
+        is_alike = bundle.plan is plan and (bundle.options or NO_OPTIONS).move == self._move
+        return is_alike and bundle.packed_bytes + packed_bytes <= RUN_BYTES_MAX_DEFAULT
 
     def _open_bundle(self, plan: RoutePlan) -> None:
         numbering, bundle, receipt = self._numbering, Bundle(plan), NumberedReceipt(self._publisher, plan)
         bundle.options = (plan.options or NO_OPTIONS)._replace(
-            source_uid=numbering.sequence, source_low=numbering.low, source_seq=numbering.next_number
+            source_uid=numbering.sequence,
+            source_low=numbering.low,
+            source_seq=numbering.next_number,
+            move=self._move,
         )
         receipt.bundles.append(bundle)
         self._receipts.append(receipt)

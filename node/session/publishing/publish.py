@@ -14,6 +14,7 @@ from node.session.clients.client_events import firehose_client
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.fanout_window import piece_messages_max
+from node.session.publishing.loading import LoadBundler, LoadNumbering
 from node.session.publishing.named import NamedBundler, NamedPublisher
 from node.session.publishing.numbering import NumberedBundler, Numbering
 from node.session.publishing.outcomes import Outcomes, ReportingBundler
@@ -82,7 +83,8 @@ def publish(  # noqa: C901 - the hot path
     elif numbering is None or not first_seq:
         bundler = Bundler(publisher, first_seq)
     else:
-        bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
+        kind = LoadBundler if type(numbering) is LoadNumbering else NumberedBundler
+        bundler, runs = kind(publisher, first_seq, numbering), numbering.addressed(runs)
         if numbering.is_for_subscribers:
             known = cached = {}  # their plans lead to all queues
     sizes = context.counters.sizes

@@ -129,6 +129,7 @@ VALID = [
     enqueue_with([7, 8], 2, packed(2, 2), columns=commands.TimeColumns((5, -1), (0, 9))),
     links.attach_link(REQUEST_ID, 1, 99, 7, prefetch=2, priority=0, link=1, sequence=2),
     links.release_link(7, 1),
+    links.skip_numbers(7, links.sequence_of(1), 9),
     streams.attach_reader(
         commands.attach(REQUEST_ID, 1, 3, 2, prefetch=3, no_ack=False, exclusive=False, priority=0),
         streams.Seek(streams.Whence.AGE, 9),

@@ -93,7 +93,7 @@ STEPS: tuple[tuple[str, Any, str], ...] = (
 
 WITHOUT_A_STEP = {
     "it changes nothing": (
-        "POST auth/hash_password",
+        *("POST auth/hash_password", "POST dry-run/queues/v/q/loads"),
         *("PUT dry-run/policies/v/p", "DELETE dry-run/policies/v/p", "PATCH dry-run/queues/v/q"),
         *[f"POST dry-run/queues/v/q/messages/{each}" for each in ("delete", "move", "redrive", "reschedule")],
         *("PUT dry-run/operator-policies/v/p", "DELETE dry-run/operator-policies/v/p"),
@@ -108,11 +108,12 @@ WITHOUT_A_STEP = {
     ),
     "it publishes or consumes, as any client does": (
         *("POST exchanges/v/x/publish", "POST mqtt/publish/v", "POST queues/v/q/get"),
+        "POST queues/v/q/loads/l",
         *("POST queues/v/q/deliveries", "POST queues/v/q/deliveries/i"),
     ),
     "it reaches the trail through the same function as a step": (
         *("POST queues/v/q/messages/redrive", "DELETE federation-links/vhost/v/i/n/restart"),
-        "DELETE stream/connections/v/c",
+        *("DELETE stream/connections/v/c", "POST queues/v/q/loads/l/end"),
     ),
     "it changes the roster, as the drain in tests/sim/scenarios/test_audit.py": (
         *("PUT cluster/members", "POST cluster/drain", "PUT cluster/members/n/drain"),
@@ -124,7 +125,7 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 96
+QUEUE_COMMANDS_MAX = 97
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 

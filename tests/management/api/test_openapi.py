@@ -36,6 +36,10 @@ def test_each_resource_is_described_with_all_its_methods(api: ApiDriver) -> None
     }
 
 
+def takes_json(operation: dict[str, Any]) -> bool:
+    return "application/json" in operation.get("requestBody", {}).get("content", ())
+
+
 def schema_of(answer: dict[str, Any]) -> Any:
     return answer["content"]["application/json"]["schema"]
 
@@ -45,7 +49,7 @@ def test_response_matches_the_description(api: ApiDriver, path: str) -> None:
     """Its status is among those that are named, and its JSON is a list or an object, as it says."""
     answer = api("GET", fill(path))
     described = PATHS[path]["get"]["responses"][str(answer.status)]
-    if answer.status == 200:
+    if answer.status == 200 and "application/json" in described["content"]:
         schema = schema_of(described)
         kind = schema.get("type") or schema["oneOf"][0]["type"]
         assert isinstance(answer.json, TYPES[kind])
@@ -55,7 +59,7 @@ NEEDS = [
     (method, path)
     for path, item in PATHS.items()
     for method in ("put", "post", "patch")
-    if method in item and "requestBody" in item[method] and schema_of(item[method]["requestBody"])["required"]
+    if method in item and takes_json(item[method]) and schema_of(item[method]["requestBody"])["required"]
 ]
 
 
@@ -94,7 +98,7 @@ LARGE = [
 def test_oversized_request_gets_no_500(api: ApiDriver, method: str, path: str, name: str) -> None:
     """Args: name: what stands in the path for all names; "": entities that exist."""
     operation = PATHS[path][method]
-    body = large(schema_of(operation["requestBody"])) if "requestBody" in operation else None
+    body = large(schema_of(operation["requestBody"])) if takes_json(operation) else None
     filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
     answer = (api if method == "get" else new_api())(method.upper(), filled, body)
     assert str(answer.status) in operation["responses"].keys() - {"401"}
@@ -117,7 +121,7 @@ TYPED_FIELDS = [
     (method, path, name)
     for path, item in PATHS.items()
     for method in ("put", "post", "patch")
-    if "requestBody" in item.get(method, ())
+    if takes_json(item.get(method, {}))
     for name, schema in schema_of(item[method]["requestBody"])["properties"].items()
     if schema and name != "all" and not path.startswith("/definitions")
 ]

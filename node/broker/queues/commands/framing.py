@@ -123,6 +123,7 @@ class CommandKind(IntEnum):
     STORE_DATED_RETAINED = 94
     TAKE_EVICTION_TURN = 95
     EVICT = 96
+    SKIP_NUMBERS = 97
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -155,6 +156,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.HAND_OVER,
         CommandKind.VOUCH,
         CommandKind.RELEASE_LINK,
+        CommandKind.SKIP_NUMBERS,
         CommandKind.MERGE,
         CommandKind.TRACE,
         CommandKind.ANSWER_TURN,

@@ -1,4 +1,4 @@
-"""The commands by which a link consumes (`Behaviour.RELEASE_0_5`); see handlers/link_consumers.py."""
+"""The commands by which a link consumes (handlers/link_consumers.py), and those for its sequences of numbers."""
 
 import struct
 from collections.abc import Iterable
@@ -11,6 +11,7 @@ from node.broker.queues.commands.special_ids import LINK_SEQUENCE_LIMIT, LINKED
 
 FIRST_DELIVERY_ID_MAX: Final = 1 << 60
 ATTACH_LINK_STRUCT: Final = struct.Struct(">QQQQIiQQQ")
+SKIP_NUMBERS_STRUCT: Final = struct.Struct(">QQQ")
 
 Sequences = tuple[tuple[int, int], ...]
 """Pairs of a delivery id and the sequence of the deliveries from there on, ascending."""
@@ -47,6 +48,11 @@ def attach_link(
 def release_link(uid: int, link: int) -> Parts:
     """End the consumer of a link, attached or not, and make its messages ready again."""
     return frame(CommandKind.RELEASE_LINK, U64_PAIR.pack(uid, link))
+
+
+def skip_numbers(uid: int, sequence: int, low: int) -> Parts:
+    """Let a queue that knows a sequence take none of its numbers below `low` (`Behaviour.RELEASE_1_3`)."""
+    return frame(CommandKind.SKIP_NUMBERS, SKIP_NUMBERS_STRUCT.pack(uid, sequence, low))
 
 
 def pack_sequences(sequences: Iterable[tuple[int, int]]) -> bytes:

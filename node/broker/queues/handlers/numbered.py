@@ -4,7 +4,9 @@ from typing import Final
 
 from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands import MessageOptions, Range, merge_ranges
-from node.broker.queues.commands.special_ids import LINKED
+from node.broker.queues.commands.framing import MalformedCommand, decode_exact
+from node.broker.queues.commands.links import SKIP_NUMBERS_STRUCT
+from node.broker.queues.commands.special_ids import LINKED, SOURCE_NUMBER_LIMIT
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import is_linked
 from node.broker.queues.handlers.move_target import MovedCommand
@@ -84,6 +86,17 @@ def record_accepted_numbers(engine: Engine, queues: list[Queue], options: Messag
         window.accept(options.source_low, options.source_seq, count)
         if is_ordered:
             window.used_ts = max(engine.now, 1)
+
+
+def skip_numbers(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    uid, sequence, low = decode_exact(SKIP_NUMBERS_STRUCT, data, body, end)
+    if engine.version < Behaviour.RELEASE_1_3 or sequence & LINKED != LINKED or low >= SOURCE_NUMBER_LIMIT:
+        raise MalformedCommand
+    if (queue := engine.queues.get(uid)) is not None and sequence in queue.sources:
+        window = _source_window(engine, queue, sequence)
+        window.accept(low, low, 0)
+        window.used_ts = max(meta.ts, 1)
+        engine.dirty.touch(uid)
 
 
 def _source_window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:

@@ -30,6 +30,11 @@ class SequenceWindow:
     used_ts: int = 0
     duplicates: int = 0
 
+    @property
+    def next_number(self) -> int:
+        """The lowest one that is no duplicate."""
+        return self.taken[0][1] + 1 if self.taken and self.taken[0][0] == self.low else self.low
+
     def accept(self, low: int, first: int, count: int) -> list[Range]:
         """Mark the numbers `first .. first + count - 1` as taken. Returns the new ones among them, as ranges."""
         if low > self.low:

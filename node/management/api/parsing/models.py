@@ -80,6 +80,7 @@ class Inputs(NamedTuple):
     body: type[Model] | None = None
     query: type[Model] | None = None
     ranges: tuple[str, ...] = ()
+    has_messages: bool = False
 
 
 INPUTS_BY_HANDLER: Final[dict[object, Inputs]] = {}
@@ -87,16 +88,22 @@ _Handler = TypeVar("_Handler")
 
 
 def takes(
-    body: type[Model] | None = None, *, query: type[Model] | None = None, ranges: tuple[str, ...] = ()
+    body: type[Model] | None = None,
+    *,
+    query: type[Model] | None = None,
+    ranges: tuple[str, ...] = (),
+    has_messages: bool = False,
 ) -> Callable[[_Handler], _Handler]:
     """Register the models of a handler for OpenAPI. `ranges` are the prefixes of its `SampleRange`s.
+
+    With `has_messages`, the body is no JSON, and the handler gets its bytes: see node/message/dumped.py.
 
     The handler parses them itself (`ApiRequest.body`, `ApiRequest.params`), so that it decides whether a 401 or a 404
     comes before a 400.
     """
 
     def register(handler: _Handler) -> _Handler:
-        INPUTS_BY_HANDLER[handler] = Inputs(body, query, ranges)
+        INPUTS_BY_HANDLER[handler] = Inputs(body, query, ranges, has_messages)
         return handler
 
     return register

@@ -154,6 +154,9 @@ def _operation(resource: Resource, method: str) -> Operation:
     }
     if resource.is_deprecated:
         operation["deprecated"] = True
+    if inputs.has_messages:
+        content = {"application/octet-stream": {"schema": STRING | {"format": "binary"}}}
+        operation["requestBody"] = {"required": True, "content": content}
     if inputs.body is not None:
         schema = _schema(inputs.body)
         is_required = bool(schema["required"]) or not inputs.body.may_be_empty

@@ -81,7 +81,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         Later pages leave out the messages that have come since the first. So does any request that passes `until` on.
         """
         record = await authorized_queue(request)
-        params = _browse_params(request)
+        params = browse_params(request)
         if params.state == "retained":
             await request.require(Capability.REPLAY)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
@@ -136,7 +136,7 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
         raise errors.not_found()
 
 
-def _browse_params(request: ApiRequest) -> BrowseParams:
+def browse_params(request: ApiRequest) -> BrowseParams:
     """Only `header` may be repeated. Raises 400."""
     given: dict[str, Any] = {}
     for name, value in request.query.items():
