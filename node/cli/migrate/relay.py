@@ -31,7 +31,6 @@ RELAY_BYTES_MAX: Final = 256 << 20
 RELAY_EXPIRY_MS: Final = 600_000
 CHANGES_PER_ROUND_MAX: Final = 1_000
 PARALLEL_CHANGES: Final = 8
-QUORUM_NODES_MIN: Final = 3
 SUBSCRIBERS_NOTE: Final = (
     "subscribers with exclusive or auto-delete queues, and those of MQTT, get the old broker's new messages "
     f"through its queue {RELAY_PREFIX}*, while this command runs"
@@ -132,11 +131,9 @@ class Relays:
     def _declare(self, vhost: str) -> None:
         if any(map(_lacks_relays, self._new_broker.nodes())):
             raise RequestError("that needs release 1.3 on all of Warren's nodes")
-        # While a queue is down, RabbitMQ refuses the messages that are routed to it.
-        has_quorum = len(self._old_broker.nodes()) >= QUORUM_NODES_MIN
         arguments = {
             PURPOSE_ARGUMENT: RELAY_PURPOSE,
-            "x-queue-type": "quorum" if has_quorum else "classic",
+            "x-queue-type": "classic",
             "x-max-length": RELAY_MESSAGES_MAX,
             "x-max-length-bytes": RELAY_BYTES_MAX,
             "x-overflow": "drop-head",
