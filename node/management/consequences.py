@@ -3,7 +3,7 @@
 Only what the change takes away counts: a limit that a queue keeps within drops nothing yet.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import StrEnum
 from itertools import chain
 from typing import Any, Final, NamedTuple
@@ -15,9 +15,13 @@ from node.broker.metadata.policies.definition import FEDERATION_KEYS
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, rate_interval_ns
 from node.broker.queues.dedup_summary import DISPLACED_IDS_MAX, DISPLACED_MS, IDS_MAX, IDS_WITH_WINDOW_MAX
+from node.broker.queues.move_room import has_length_limit
 from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
+from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.version import Capability
 from node.links.federation.upstreams import UPSTREAM, selected_members
+from node.management.effects.letter_fates import DROPPED, WAITS, Forecast
+from node.management.effects.letter_routes import Doomed, Routed, route_doomed
 from node.management.effects.proposal import Record, noun_of
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
@@ -34,6 +38,7 @@ EXPIRY_MARGIN_MS: Final = 30_000
 
 class Effect(StrEnum):
     DROPS_MESSAGES = "drops_messages"
+    STRANDS_DEAD_LETTERS = "strands_dead_letters"
     ENDS_RETENTION = "ends_retention"
     ENDS_ORDER = "ends_order"
     ENDS_FEDERATION = "ends_federation"
@@ -58,35 +63,84 @@ class Consequence(NamedTuple):
 
 
 _Finding = tuple[Effect, str]
+_Routes = dict[tuple[int, Doomed], list[Routed]]
+
+
+class _Loss(NamedTuple):
+    """Messages that a limit removes. `text` has "{fate}" for what becomes of them."""
+
+    text: str
+    doomed: Doomed
 
 
 async def find_consequences(
-    view: NodeView, stats: ClusterStats | None, pairs: Iterable[tuple[Record, Record]]
+    view: NodeView,
+    stats: ClusterStats | None,
+    pairs: Iterable[tuple[Record, Record]],
+    *,
+    may_add_routes: bool = False,
 ) -> list[Consequence]:
-    """Of records as they are and as they would be.
+    """Of records as they are and as they would be. See `Forecast` for `may_add_routes`.
 
     It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages.
     """
     found: list[Consequence] = []
     changed: list[tuple[QueueRecord, QueueRecord]] = []
+    proposed: dict[int, QueueRecord] = {}
+    alternates: dict[str, dict[str, str | None]] = {}
     for before, after in pairs:
         if before.policy is not after.policy:
             found += _to_consequences(before, after, _federation_findings(view.metadata, before, after))
         if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
             if before.effective_arguments != after.effective_arguments:
                 changed.append((before, after))
+                proposed[after.uid] = after
         elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
             found += _to_consequences(before, after, _exchange_findings(before, after))
+            if before.alternate != after.alternate:
+                alternates.setdefault(after.vhost, {})[after.name] = after.alternate
         await yield_if_due()
-    reader = None
+    forecast, routed = Forecast(view, proposed, alternates, may_add_routes), _Routes()
     if stats is not None:
-        reader = await read_queues(stats, [before for before, _ in changed], has_books=True)
+        forecast.stats_of, routed = await _read_queues(view, stats, changed, alternates)
     for before, after in changed:
-        held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
-        found += _to_consequences(before, after, _queue_findings(view, before, after, held))
+        found += _to_consequences(before, after, _queue_findings(forecast, before, after, routed))
         await yield_if_due()
+    for vhost in alternates:
+        for queue in list(view.metadata.topology.queues(vhost)):
+            if queue.uid not in proposed:
+                found += _to_consequences(queue, queue, _route_findings(forecast, queue, queue, None))
+            await yield_if_due()
     await clear_cooperatively(changed)
     return found
+
+
+async def _read_queues(
+    view: NodeView,
+    stats: ClusterStats,
+    changed: list[tuple[QueueRecord, QueueRecord]],
+    alternates: dict[str, dict[str, str | None]],
+) -> tuple[Callable[[QueueRecord], QueueStats | None], _Routes]:
+    """The numbers of the changed queues and of their targets, and the routes of the letters that they would make."""
+    reader = await read_queues(stats, [before for before, _ in changed], has_books=True)
+    cases = []
+    for before, after in changed:
+        if after.settings.dead_letters and reader.is_known(before):
+            losses = _losses(before.settings, after.settings, reader.queue_stats(before), view.cluster_ms())
+            cases += [(after, each.doomed) for each in losses if each.doomed.is_present]
+        await yield_if_due()
+    routed = await route_doomed(stats, cases, alternates) if cases else {}
+    uids = {uid for routes in routed.values() for each in routes for uid in each.route.targets}
+    uids -= {before.uid for before, _ in changed}
+    targets = await read_queues(
+        stats, filter(None, map(view.metadata.topology.queue_by_uid, uids)), has_books=True
+    )
+
+    def stats_of(queue: QueueRecord) -> QueueStats | None:
+        source = targets if queue.uid in uids else reader
+        return source.queue_stats(queue) if source.is_known(queue) else None
+
+    return stats_of, routed
 
 
 def _to_consequences(before: Record, after: Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
@@ -124,23 +178,16 @@ def federation_end_text(upstreams: Iterable[str]) -> str:
 
 
 def _queue_findings(
-    view: NodeView, before: QueueRecord, after: QueueRecord, held: QueueStats | None
+    forecast: Forecast, before: QueueRecord, after: QueueRecord, routed: _Routes
 ) -> Iterator[_Finding]:
-    """`held`: None if that is not known."""
-    old, new, queued = before.settings, after.settings, held and _without_replay(held)
-    exchange = new.dead_letter_exchange
-    has_target = exchange is not None and view.metadata.topology.exchange(after.vhost, exchange) is not None
-    is_kept = has_target or (new.dead_letters and new.keeps_dead_letters)
-    fate, now_ms = "dead-lettered" if is_kept else "dropped", view.cluster_ms()
-    for text in chain(
-        _length_warnings(old, new, queued, fate),
-        _age_warnings(old, new, queued, fate, now_ms),
-        _failure_warnings(old, new, held, fate),
-        _retry_warnings(old, new, held, fate),
-        _expiry_warnings(old, new, held),
-        _dead_letter_warnings(old, new, held, has_target=has_target),
-    ):
+    view, old, new, held = forecast.view, before.settings, after.settings, forecast.stats_of(before)
+    now_ms = view.cluster_ms()
+    for text, doomed in _losses(old, new, held, now_ms):
+        fate = forecast.fate_of_doomed(after, doomed, routed.get((after.uid, doomed), ()))
+        yield Effect.DROPS_MESSAGES, fate.complete(text) if "{fate}" in text else text
+    for text in chain(_expiry_warnings(old, new, held), _dead_letter_warnings(old, new, held)):
         yield Effect.DROPS_MESSAGES, text
+    yield from _route_findings(forecast, before, after, held)
     if not before.exclusive:
         outlasts = view.has_version(before.group, Capability.LASTING_HISTORY)
         yield from _retention_findings(old, new, held, now_ms, outlasts=outlasts)
@@ -149,8 +196,46 @@ def _queue_findings(
     elif (old.priority_max or old.has_quorum_priorities) and new.key_by:
         yield Effect.ENDS_ORDER, f"{'order-by' if new.order_by else 'fair-by'} switches its priorities off"
     yield from _conflict_findings(before, after)
-    yield from _throttle_findings(old, new, fate)
+    yield from _throttle_findings(forecast, old, after)
     yield from _dedup_findings(old, new)
+
+
+def _losses(old: Settings, new: Settings, held: QueueStats | None, now_ms: int) -> Iterator[_Loss]:
+    """`held`: None if that is not known."""
+    queued = held and _without_replay(held)
+    yield from _length_losses(old, new, queued)
+    for text in _age_warnings(old, new, queued, now_ms):
+        yield _Loss(text, Doomed(DeathReason.EXPIRED, age_ms_min=new.ttl_ms))
+    for text in _failure_warnings(old, new, held):
+        yield _Loss(text, Doomed(DeathReason.DELIVERY_LIMIT, failures_max=new.delivery_limit))
+    yield from _retry_losses(old, new, held)
+
+
+def _route_findings(
+    forecast: Forecast, before: QueueRecord, after: QueueRecord, held: QueueStats | None
+) -> Iterator[_Finding]:
+    """Of later dead letters that would no longer reach a queue."""
+    old, new = before.settings, after.settings
+    is_rerouted = old.dead_letter_route != new.dead_letter_route or after.vhost in forecast.alternates
+    if not (old.dead_letters and new.dead_letters and is_rerouted):
+        return
+    reason = _usual_death(new)
+    fate = forecast.fate_of_later(after, reason)
+    former = Forecast(forecast.view, may_add_routes=forecast.may_add_routes).fate_of_later(before, reason)
+    if fate.notes and fate != former and not fate.verb == former.verb == WAITS:
+        effect = Effect.DROPS_MESSAGES if fate.verb == DROPPED else Effect.STRANDS_DEAD_LETTERS
+        text = "its dead letters take another route: expired and rejected messages are {fate}"
+        yield effect, fate.complete(text + (_also_waiting(held) if fate.verb == DROPPED else ""))
+
+
+def _usual_death(settings: Settings) -> DeathReason:
+    if settings.ttl_ms >= 0:
+        return DeathReason.EXPIRED
+    return DeathReason.MAXLEN if has_length_limit(settings) else DeathReason.REJECTED
+
+
+def _also_waiting(held: QueueStats | None) -> str:
+    return f", also the {held.dead_letters:,} that wait" if held is not None and held.dead_letters else ""
 
 
 def _without_replay(held: QueueStats) -> QueueStats:
@@ -171,7 +256,8 @@ def _conflict_findings(before: QueueRecord, after: QueueRecord) -> Iterator[_Fin
             )
 
 
-def _throttle_findings(old: Settings, new: Settings, fate: str) -> Iterator[_Finding]:
+def _throttle_findings(forecast: Forecast, old: Settings, after: QueueRecord) -> Iterator[_Finding]:
+    new = after.settings
     loses_backlog = new.ttl_ms >= 0 or (has_length_limit(new) and not new.rejects_publish)
     for key, was, now in (
         ("delivery-rate", old.delivery_rate, new.delivery_rate),
@@ -183,10 +269,8 @@ def _throttle_findings(old: Settings, new: Settings, fate: str) -> Iterator[_Fin
             yield Effect.ENDS_LIMIT, f"{key} {was} ends: it no longer holds deliveries back"
         elif loses_backlog and now and (not was or _is_stricter(was, now)):
             limit = "time to live" if new.ttl_ms >= 0 else "length limit"
-            yield (
-                Effect.DROPS_MESSAGES,
-                f"{key} {now}: messages that it holds back beyond the {limit} are {fate}",
-            )
+            text = f"{key} {now}: messages that it holds back beyond the {limit} are {{fate}}"
+            yield Effect.DROPS_MESSAGES, forecast.fate_of_later(after, _usual_death(new)).complete(text)
     if old.fair_by and not new.fair_by:
         yield Effect.ENDS_LIMIT, f"fair-by {old.fair_by} ends: the backlog of one key may hold up the others"
 
@@ -225,36 +309,43 @@ def _dedup_findings(old: Settings, new: Settings) -> Iterator[_Finding]:
         yield Effect.ADMITS_DUPLICATES, f"dedup-max falls to {now:,}: {forgotten}"
 
 
-def _length_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+def _length_losses(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[_Loss]:
     if new.rejects_publish:
         return
+    later = Doomed(DeathReason.MAXLEN)
     if old.rejects_publish and has_length_limit(new):
-        yield f"overflow {old.overflow} ends: when it is full, its oldest messages are {fate}"
+        yield _Loss(f"overflow {old.overflow} ends: when it is full, its oldest messages are {{fate}}", later)
     if _is_limit_lowered(-1 if old.rejects_publish else old.length_max, new.length_max):
         if held is None:
-            yield f"max-length {new.length_max:,}: any messages beyond that are {fate} at once"
+            yield _Loss(
+                f"max-length {new.length_max:,}: any messages beyond that are {{fate}} at once", later
+            )
         elif (excess := held.ready - new.length_max) > 0:
-            yield f"max-length {new.length_max:,}: {excess:,} of its {held.ready:,} messages are {fate} at once"
+            yield _Loss(
+                f"max-length {new.length_max:,}: {excess:,} of its {held.ready:,} messages are {{fate}} at once",
+                later._replace(messages=excess),
+            )
     is_lower = _is_limit_lowered(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
     if is_lower and new.bytes_max < NEVER_REACHED_BYTES and (held is None or held.ready):
         limit = f"max-length-bytes {new.bytes_max:,}"
         # Only ready messages count. An older release does not tell their part of the size.
         size_bytes = held and (held.size_bytes if held.ready_bytes is None else held.ready_bytes)
         if size_bytes is None:
-            yield f"{limit}: its size is not known, and any messages beyond that are {fate}"
+            yield _Loss(f"{limit}: its size is not known, and any messages beyond that are {{fate}}", later)
         elif size_bytes > new.bytes_max:
-            yield f"{limit}: it has {size_bytes:,} bytes, so its oldest messages are {fate} at once"
+            yield _Loss(
+                f"{limit}: it has {size_bytes:,} bytes, so its oldest messages are {{fate}} at once",
+                later._replace(size_bytes=size_bytes - new.bytes_max),
+            )
 
 
-def _age_warnings(
-    old: Settings, new: Settings, held: QueueStats | None, fate: str, now_ms: int
-) -> Iterator[str]:
+def _age_warnings(old: Settings, new: Settings, held: QueueStats | None, now_ms: int) -> Iterator[str]:
     if held is not None and not held.ready:
         return
     if _is_limit_lowered(old.ttl_ms, new.ttl_ms):
         oldest_ms = held and held.oldest_s and held.oldest_s * 1000
         yield from _outlived(
-            f"message-ttl {new.ttl_ms:,}", new.ttl_ms, oldest_ms, now_ms, f"messages are {fate}"
+            f"message-ttl {new.ttl_ms:,}", new.ttl_ms, oldest_ms, now_ms, "messages are {fate}"
         )
     if new.is_stream and _is_limit_lowered(old.retention_ms or -1, new.retention_ms or -1):
         oldest_ms = held and read_row(StreamStats, held.stream).first_ms
@@ -271,26 +362,33 @@ def _outlived(limit: str, limit_ms: int, oldest_ms: int | None, now_ms: int, los
         yield f"{limit}: older {loss}, and the oldest has an age of {format_duration(age // 1000 * 1000)}"
 
 
-def _failure_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+def _failure_warnings(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[str]:
     if not _is_limit_lowered(old.delivery_limit, new.delivery_limit) or (held is not None and not held.ready):
         return
     limit = f"delivery-limit {new.delivery_limit:,}"
     if held is None or held.failures_max is None:
-        yield f"{limit}: any messages that have already failed more often are {fate}"
+        yield f"{limit}: any messages that have already failed more often are {{fate}}"
     elif held.failures_max > new.delivery_limit:
-        yield f"{limit}: some messages have already failed more often, and are {fate} at once"
+        yield f"{limit}: some messages have already failed more often, and are {{fate}} at once"
 
 
-def _retry_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+def _retry_losses(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[_Loss]:
     """The ages and failures of messages that wait for a retry are not known."""
     if held is None or not held.delayed or old.retry_type == "disabled":
         return
-    for key, was, now, excess in (
-        ("message-ttl", old.ttl_ms, new.ttl_ms, "are older"),
-        ("delivery-limit", old.delivery_limit, new.delivery_limit, "have failed more often"),
+    for key, was, now, excess, reason in (
+        ("message-ttl", old.ttl_ms, new.ttl_ms, "are older", DeathReason.EXPIRED),
+        (
+            "delivery-limit",
+            old.delivery_limit,
+            new.delivery_limit,
+            "have failed more often",
+            DeathReason.DELIVERY_LIMIT,
+        ),
     ):
         if _is_limit_lowered(was, now):
-            yield f"{key} {now:,}: any messages that wait for a retry and {excess} are {fate} when they are due"
+            text = f"{key} {now:,}: any messages that wait for a retry and {excess} are {{fate}} when they are due"
+            yield _Loss(text, Doomed(reason))
 
 
 def _expiry_warnings(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[str]:
@@ -305,19 +403,15 @@ def _expiry_warnings(old: Settings, new: Settings, held: QueueStats | None) -> I
         yield from [f"{text} its messages; it has {count:,}"] if count else ()
 
 
-def _dead_letter_warnings(
-    old: Settings, new: Settings, held: QueueStats | None, *, has_target: bool
-) -> Iterator[str]:
+def _dead_letter_warnings(old: Settings, new: Settings, held: QueueStats | None) -> Iterator[str]:
     if not old.dead_letters:
         return
-    waiting = f", also the {held.dead_letters:,} that wait" if held is not None and held.dead_letters else ""
+    waiting = _also_waiting(held)
     if not new.dead_letters:
         yield f"dead-letter-exchange ends: expired and rejected messages are dropped{waiting}"
     elif new.keeps_dead_letters:
         if old.keeps_every_dead_letter and not new.keeps_every_dead_letter:
             yield "dead-letter-strategy at-least-once ends: if too many dead letters wait, the oldest are dropped"
-    elif old.dead_letter_exchange != new.dead_letter_exchange and not has_target:
-        yield f"dead letters are dropped while there is no exchange {new.dead_letter_exchange!r}{waiting}"
     elif old.keeps_dead_letters:
         yield f"dead-letter-strategy at-most-once: dead letters that no queue takes are dropped{waiting}"
 
@@ -356,10 +450,6 @@ def _history_fits(held: QueueStats, bytes_max: int) -> bool:
 def _is_limit_lowered(old: int, new: int) -> bool:
     """Of two limits. A negative one is none."""
     return new >= 0 and (old < 0 or new < old)
-
-
-def has_length_limit(settings: Settings) -> bool:
-    return settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES
 
 
 def _history_count(held: QueueStats) -> int:

@@ -26,6 +26,7 @@ from node.management.api.resources.messages.trace.queries import (
 from node.management.audit_search import AuditPages, answer_pages
 from node.management.bundle.files import Internals, answer_internals
 from node.management.doctor.process_facts import Checkup, answer_checkup
+from node.management.effects.letter_routes import RouteLetters, answer_routes
 from node.management.held_deliveries import AckDelivery
 from node.management.links import LinksBehind, ListLinks, answer_links_behind
 from node.management.memory_holders import MemoryHolders, MemoryUse
@@ -44,6 +45,7 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(MoveProgress, partial(answer_progress, view))
     queries.serve(QueueRoom, partial(answer_room, view))
     queries.serve(NextNumber, partial(answer_next_number, view))
+    queries.serve(RouteLetters, partial(answer_routes, view))
     queries.serve(ShardKeys, partial(answer_keys, view))
     queries.serve(SampleKeys, partial(answer_sample, view))
     queries.serve(AuditPages, partial(answer_pages, view, managed.changes))

@@ -5,7 +5,7 @@ step for each of its bindings.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from sys import getsizeof
 
 from cluster.replication.steps import Steps
@@ -284,15 +284,18 @@ class Vhost:
         message: RoutableMessage,
         via: str,
         follows: Callable[[int], bool] | None = None,
+        *,
+        alternates: Mapping[str, str | None] | None = None,
     ) -> tuple[tuple[QueueRecord, ...], bool]:
         """Like `route_all`, and whether the message passes the exchange `via`.
 
         `follows` tells by its uid whether the message follows a matching binding of the first exchange.
+        `alternates` takes the place of the alternate exchanges of some exchanges, by their names.
         """
         node = self.exchanges.get(exchange)
         if node is None:
             return (), False
-        route, _, visited = self._follow_bindings(node, routing_keys, message, follows)
+        route, _, visited = self._follow_bindings(node, routing_keys, message, follows, alternates)
         return route, self.exchanges[via] in visited
 
     def trace(
@@ -312,6 +315,7 @@ class Vhost:
         routing_keys: Sequence[str],
         message: RoutableMessage,
         follows: Callable[[int], bool] | None = None,
+        alternates: Mapping[str, str | None] | None = None,
     ) -> tuple[tuple[QueueRecord, ...], bool, dict[ExchangeNode, Collection[Binding]]]:
         """Follow the bindings from exchange to exchange. Each exchange is visited once, so a cycle of bindings ends.
 
@@ -324,7 +328,7 @@ class Vhost:
         while work:
             node = work.pop()
             is_cacheable = is_cacheable and not node.matcher.uses_message
-            matched = self._matching_bindings(node, routing_keys, message)
+            matched = self._matching_bindings(node, routing_keys, message, alternates)
             if follows is not None and node is start:
                 matched = [binding for binding in matched if follows(binding.uid)]
             visited[node] = matched
@@ -338,7 +342,11 @@ class Vhost:
         return tuple(records[uid] for uid in sorted(records)), is_cacheable, visited
 
     def _matching_bindings(
-        self, node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
+        self,
+        node: ExchangeNode,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        alternates: Mapping[str, str | None] | None,
     ) -> Collection[Binding]:
         if node.record.name:
             matched = node.matcher.match(routing_keys, message)
@@ -348,8 +356,12 @@ class Vhost:
             self._has_cached_queue_lookups = True
             queue_names = [key for key in routing_keys if key in self.queues]
             matched = [Binding(IMPLICIT_UID, node, self.queues[key], key, EMPTY) for key in queue_names]
+        if matched:
+            return matched
         alternate = node.record.alternate
-        if matched or alternate is None or alternate not in self.exchanges:
+        if alternates:
+            alternate = alternates.get(node.record.name, alternate)
+        if alternate is None or alternate not in self.exchanges:
             return matched
         if is_event_exchange(self.name, alternate):
             return ()  # nobody may forge events

@@ -10,7 +10,7 @@ from node.broker.queues.state import packed
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.returned import Place
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, count_of
+from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, LOG_INDEX, OFFSET, Run, count_of
 
 STEP_PLACES_MAX = 100
 """One block can hold all picks, because a run has many messages."""
@@ -25,6 +25,19 @@ def pick_ready(queue: Queue, ranks: Sequence[int]) -> Iterator[list[Place]]:
     blocks = list(chain.from_iterable(source.blocks() for source in queue.ready_sources))
     parts = [loose[start : start + BLOCK_RUNS] for start in range(0, len(loose), BLOCK_RUNS)]
     return _pick([*blocks, *parts], list(reversed(ranks)))
+
+
+def first_to_go(queue: Queue, messages_max: int) -> list[tuple[int, int, int, int, int]]:
+    """The ready messages that a length limit would drop first: log index, command offset, record, count, failures."""
+    parked = (run for each in queue.kind.parked for _, run in each.items())
+    spans = []
+    for lane in reversed(queue.in_order):
+        for run in chain(lane.returned, parked, lane.runs()):
+            count = min(run[COUNT], messages_max)
+            spans.append((run[LOG_INDEX], run[OFFSET], run[FIRST], count, run[FAILURES]))
+            if not (messages_max := messages_max - count):
+                return spans
+    return spans
 
 
 def _pick(parts: Sequence[bytes | list[Run]], descending_ranks: list[int]) -> Iterator[list[Place]]:

@@ -38,7 +38,7 @@ from node.management.definitions.rabbitmq_policies import (
     skipped_kinds,
 )
 from node.management.definitions.section import Entity
-from node.management.definitions.topology import QueueSection
+from node.management.definitions.topology import BindingSection, ExchangeSection, QueueSection
 from node.management.effects.outcome import Outcome, find_outcome
 from node.management.effects.proposal import ProposedChanges
 from node.management.stats.cluster import ClusterStats
@@ -88,6 +88,10 @@ async def outcome_of_import(
             for vhost, count in quorum_queues.items()
         ]
     await _add_new_queues(plan, proposal)
+    routing = (QueueSection, ExchangeSection, BindingSection)
+    proposal.may_add_routes = any(
+        isinstance(step.section, routing) and step.before is None for step in plan.steps
+    )
     outcome = await find_outcome(view, stats, proposal)
     outcome.warnings += found
     return outcome

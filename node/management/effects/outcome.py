@@ -77,7 +77,7 @@ async def find_outcome(view: NodeView, stats: ClusterStats | None, proposal: Pro
     for override in finder.finish():
         outcome.overridden.append(override)
         await yield_if_due()
-    outcome.warnings = await find_consequences(view, stats, pairs)
+    outcome.warnings = await find_consequences(view, stats, pairs, may_add_routes=proposal.may_add_routes)
     await clear_cooperatively(pairs)
     return outcome
 

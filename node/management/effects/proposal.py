@@ -33,12 +33,14 @@ class ProposedChanges:
         online: by queue, all its live arguments.
         updates: those of them that the request names.
         new_queues: by vhost, those that an import adds.
+        may_add_routes: an import adds exchanges, queues or bindings.
     """
 
     policies: dict[str, dict[tuple[bool, str], Policy | None]] = field(default_factory=dict)
     online: dict[QueueRecord, Arguments] = field(default_factory=dict)
     updates: Arguments = field(default_factory=dict)
     new_queues: dict[str, list[QueueRecord]] = field(default_factory=dict)
+    may_add_routes: bool = False
 
     def set_policy(
         self,

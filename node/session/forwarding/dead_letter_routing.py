@@ -30,6 +30,7 @@ CACHED_TEMPLATES_MAX = 1024
 """All forwarders of a node together cache so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
 CACHEABLE_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
+_NO_RUN = (0, 0, 0, 0, 0, 0, (0, 0, 0))
 
 
 class Arrival(NamedTuple):
@@ -59,6 +60,16 @@ class Arrival(NamedTuple):
             if self.has_priority or AMQP10_ORIGINAL_HEADER in (properties.headers or ())
             else 0
         )
+
+
+class Death(NamedTuple):
+    """Where, why and when a message dies, and the dead letter exchange and routing key of that queue."""
+
+    queue: str
+    reason: DeathReason
+    ts: int
+    exchange: str
+    routing_key: str | None
 
 
 class DeadLetterTemplate(NamedTuple):
@@ -147,24 +158,9 @@ class DeadLetterRouter:
         node = self._context.node
         settings = record.settings
         exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
-        before = message.properties
-        routing_keys = routing_keys_of(message.routing_key, before)
+        death = Death(record.name, dead_letter.reason, dead_letter.ts, exchange, own_key)
+        keys, properties = address_letter(death, message, arrival)
         bcc = arrival.bcc if own_key is None else b""
-        keys = [own_key] if own_key is not None else routing_keys + commands.unpack_bcc_keys(bcc)
-        properties = with_death_headers(
-            before,
-            dead_letter,
-            queue=record.name,
-            exchange=message.exchange,
-            routing_keys=routing_keys,
-            is_dead_letter=arrival.is_dead_letter,
-            has_key=own_key is not None,
-        )
-        (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
-        # A link that reads the exchange adds no stamp, and its destination may remember the message that has died.
-        stamp_as_copy(properties.headers or {}, dead_letter.ts // 1000)
-        if own_key is not None and exchange == TOPIC_EXCHANGE:
-            _drop_unchecked_topic(properties.headers or {}, own_key)
         view = DecodedMessage(properties, node.random_bytes)
         router, plan, if_nowhere = self._context.router, NOWHERE, Exit.UNROUTABLE
 
@@ -176,7 +172,7 @@ class DeadLetterRouter:
 
         if not is_event_exchange(record.vhost, exchange):
             plan = router.plan(
-                router.node_plans(record.vhost), exchange, list(dict.fromkeys(keys)), view,
+                router.node_plans(record.vhost), exchange, keys, view,
                 is_current=False, accepts=accepts,
             )  # fmt: skip
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
@@ -224,6 +220,28 @@ class DeadLetterRouter:
             drop_reason=Exit.TAKEN_BACK if is_move and not self.is_deleted() else Exit.UNROUTABLE,
             is_move=is_move,
         )
+
+
+def address_letter(death: Death, message: Record, arrival: Arrival) -> tuple[list[str], BasicProperties]:
+    """The distinct keys and the properties by which a dead letter is routed. It keeps the first key."""
+    before, own_key = message.properties, death.routing_key
+    routing_keys = routing_keys_of(message.routing_key, before)
+    keys = [own_key] if own_key is not None else routing_keys + commands.unpack_bcc_keys(arrival.bcc)
+    properties = with_death_headers(
+        before,
+        DeadLetter(death.reason, death.ts, _NO_RUN),
+        queue=death.queue,
+        exchange=message.exchange,
+        routing_keys=routing_keys,
+        is_dead_letter=arrival.is_dead_letter,
+        has_key=own_key is not None,
+    )
+    (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
+    # A link that reads the exchange adds no stamp, and its destination may remember the message that has died.
+    stamp_as_copy(properties.headers or {}, death.ts // 1000)
+    if own_key is not None and death.exchange == TOPIC_EXCHANGE:
+        _drop_unchecked_topic(properties.headers or {}, own_key)
+    return list(dict.fromkeys(keys)), properties
 
 
 def can_never_take(plan: RoutePlan, body_bytes: int) -> bool:

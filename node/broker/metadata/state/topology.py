@@ -3,7 +3,7 @@
 Iterators copy what they walk, so the topology may change while a caller consumes one.
 """
 
-from collections.abc import Callable, Iterator, KeysView, Sequence
+from collections.abc import Callable, Iterator, KeysView, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, islice
 from typing import Any
@@ -223,11 +223,14 @@ class Topology(MetadataPart):
         via: str,
         *,
         follows: Callable[[int], bool] | None = None,
+        alternates: Mapping[str, str | None] | None = None,
     ) -> tuple[tuple[QueueRecord, ...], bool]:
         """As `route_all`, and whether the message passes the predeclared exchange `via`."""
         host = self._vhosts.get(vhost)
         return (
-            host.route_via(exchange, routing_keys, message, via, follows) if host is not None else ((), False)
+            host.route_via(exchange, routing_keys, message, via, follows, alternates=alternates)
+            if host is not None
+            else ((), False)
         )
 
     def trace(

@@ -8,10 +8,10 @@ from pydantic import Field
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import OLD_QUEUE_VERSION, Settings
+from node.broker.queues.move_room import has_length_limit
 from node.management.api import errors
 from node.management.api.parsing.models import Model
 from node.management.api.request import ApiRequest
-from node.management.consequences import has_length_limit
 from node.management.effects.settings import has_misspelled_argument
 from node.management.partial_results import check_shards_reachable
 from node.management.stats.queue_reader import QueueStatsReader, read_queues
