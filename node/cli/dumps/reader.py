@@ -82,7 +82,7 @@ class DumpReader:
         os.lseek(handle, self._start, os.SEEK_SET)
         start = os.read(handle, 8)
         if start.startswith(_COMPRESSED_STARTS):
-            raise BadLine(f"{self.name} is compressed: unpack it, or pipe it into `warren load -`")
+            raise BadLine(f"{self.name} is compressed: unpack it first")
         os.lseek(handle, self._start, os.SEEK_SET)
         encoding, number = json.detect_encoding(start), 0
         with open(handle, encoding=encoding, errors="surrogateescape", closefd=False) as lines:
