@@ -103,13 +103,17 @@ def test_who_needs_an_archived_file_is_told_to_retrieve_it(
 ) -> None:
     upload_golden(store)
     keys = archive(store, word, storage_class)
-    commands = [["backup", "verify", ADDRESS], ["restore", ADDRESS, "--data", str(tmp_path / "data")]]
+    commands = [
+        ["backup", "verify", ADDRESS],
+        ["restore", ADDRESS, "--data", str(tmp_path / "data")],
+        ["dump", "orders", str(tmp_path / "orders.jsonl"), "--vhost", "shop", "--from-backup", ADDRESS],
+    ]
     for command in commands:
         assert main(command) == 1
         line = capsys.readouterr().err.splitlines()[-1]
         assert ("archived" in line, "RestoreObject" in line, "damaged" in line) == (True, True, False)
     store.retrieved = keys
-    assert [main(command) for command in commands] == [0, 0]
+    assert [main(command) for command in commands] == [0, 0, 0]
 
 
 def test_an_older_backup_in_the_archive_is_only_mentioned(

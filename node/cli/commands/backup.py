@@ -81,7 +81,7 @@ def _add_recipients(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _add_identity(parser: argparse.ArgumentParser, remark: str = "") -> None:
+def _add_identity(parser: argparse._ActionsContainer, remark: str = "") -> None:
     parser.add_argument(
         "--identity", action="append", default=[], metavar="FILE",
         help="file with a private key of an encrypted backup; may be repeated "
@@ -97,10 +97,10 @@ def _add_offline_command(group: Commands, word: str, text: str) -> argparse.Argu
     return parser
 
 
-def add_restore_options(parser: argparse.ArgumentParser) -> None:
-    """For the commands that restore."""
+def add_restore_options(parser: argparse._ActionsContainer, verb: str = "restore") -> None:
+    """For the commands that take data out of one backup."""
     parser.add_argument(
-        "--backup", metavar="ID", help="the backup to restore (default: latest, unless that is in doubt)"
+        "--backup", metavar="ID", help=f"the backup to {verb} (default: latest, unless that is in doubt)"
     )
     _add_identity(parser)
 

@@ -11,11 +11,14 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, count
-from node.cli.commands.browse import add_starts, starts_of
+from node.cli.commands.backup import TARGET_HELP, add_restore_options
+from node.cli.commands.browse import add_starts
+from node.cli.dumps.query import adds_delayed, query_of
 from node.cli.dumps.writer import DumpWriter
 from node.cli.http_client import RequestError
 from node.cli.progress_line import ProgressLine
-from node.cli.selection import Reading, add_filters, filters_of
+from node.cli.selection import Reading, add_filters
+from node.fatal_errors import ConfigError
 from node.message.dumped import DumpedMessage, pack_message, unpack_messages
 
 
@@ -27,9 +30,44 @@ def add_dump(commands: Commands) -> None:
     dump.add_argument("--count", type=count, help="how many at most (all)")
     add_starts(dump)
     add_filters(dump, "retained")
+    backup = dump.add_argument_group("from a backup")
+    backup.add_argument(
+        "--from-backup",
+        action=_FromBackup,
+        metavar="TARGET",
+        help=f"read the queue out of a backup, and ask no node; TARGET is {TARGET_HELP}",
+    )
+    add_restore_options(backup, "read")
+
+
+class _FromBackup(argparse._StoreAction):
+    """The option makes it a command that needs no cluster, so no context or URL of the environment is looked at."""
+
+    def __call__(
+        self,
+        parser: argparse.ArgumentParser,
+        namespace: argparse.Namespace,
+        values: Any,
+        option_string: Any = None,
+    ) -> None:
+        super().__call__(parser, namespace, values, option_string)
+        namespace.asks_cluster = False
+        namespace.run = _dump_from_backup
+
+
+def _dump_from_backup(options: argparse.Namespace) -> int:
+    if options.url is not None:
+        raise ConfigError("--url and --from-backup both say where to read: leave one out")
+    # Imported here, so that a dump of a running cluster does not load the broker and the S3 client.
+    from node.cli.dumps.from_backup import dump_from_backup  # noqa: PLC0415
+
+    dump_from_backup(options)
+    return 0
 
 
 def _dump(api: ApiClient, options: argparse.Namespace) -> None:
+    if options.backup or options.identity:
+        raise ConfigError("--backup and --identity need --from-backup TARGET")
     with DumpWriter(options.file, may_replace=options.force) as writer:
         with ProgressLine() as progress:
             source = _Source(api, options, progress)
@@ -50,9 +88,9 @@ class _Source:
         self.unreadable = 0
 
     def pages(self) -> Iterator[list[DumpedMessage]]:
-        query = filters_of(self._options) | starts_of(self._options)
+        query = query_of(self._options)
         is_stream = self._api.get(*self._path, columns="type")["type"] == "stream"
-        if is_stream and query.keys().isdisjoint(("state", "ids", "position", "offset", "since_ms")):
+        if is_stream and adds_delayed(query):
             return self._stream_pages(query)
         return self._read(query)
 

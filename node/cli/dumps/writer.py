@@ -73,6 +73,11 @@ class DumpWriter:
             raise RequestError(f"the dump to {self._where} is incomplete: {describe(error)}") from None
 
     @property
+    def directory(self) -> Path | None:
+        """That of the file. None: the dump goes to a pipe or a device."""
+        return None if self._temporary is None else self._temporary.parent
+
+    @property
     def _where(self) -> str:
         return "standard output" if self._is_standard_output else self._name
 
