@@ -188,6 +188,8 @@ def test_subscribers_get_each_message_once_and_so_do_durable_queues(pair: Pair, 
             before.queue_bind("mine", "amq.direct", "eur")
             command = on_new.enter_context(migrate(old, new, *SOON))
             command.wait_until(lambda: list(links(new).values()) == ["running"] * 2)
+        # RabbitMQ deletes the queue after the connection has closed, and meanwhile may nack what is routed to it.
+        command.wait_until(lambda: "mine" not in queue_names(other))
         after = on_new.enter_context(channel_to(new, "shop"))
         after.queue_declare("mine", exclusive=True)
         after.queue_bind("mine", "amq.direct", "eur")
