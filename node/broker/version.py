@@ -38,6 +38,7 @@ class Behaviour(IntEnum):
     A queue notes which deduplication ids it had at its last dead letter, and forgets those in a recovery.
     The queues of a fanout share its deduplication ids, and take messages with new ids in bulk.
     An ordered queue with a backlog becomes fair by a backfill.
+    A unique queue counts the duplicates of each source.
     The record of a new link says that it was created since this release."""
     RELEASE_1_3 = version.RELEASE_1_3
     """No default lets a confirmed message leave its queue unasked.
@@ -114,7 +115,6 @@ class Capability:
     TIMED_REQUEUES = Behaviour.RELEASE_1_1  # a requeue can name the time of the next delivery
 
     AUDIT_INTENTS = Behaviour.RELEASE_1_2  # a change of a shard is recorded even if its node ends first
-    DUPLICATE_COUNTS = Behaviour.RELEASE_1_2  # a unique queue counts the duplicates of each source
     KEY_SAMPLES = Behaviour.RELEASE_1_2  # a replica answers the query for a sample of a backlog
     LAST_ATTEMPTS = Behaviour.RELEASE_1_2  # deliveries that become dead letters unless they are settled
     ROOM_FOR_COMMITS = Behaviour.RELEASE_1_2  # the messages of a commit depend on room for all of them

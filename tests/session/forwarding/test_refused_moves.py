@@ -16,7 +16,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.forwarding.dead_letter_windows import AWAY_MS
 from tests.broker.queues.whole_state import unbalanced
-from tests.session.forwarding.test_waiting_letters import FAR, NEAR, SOURCE, Scene
+from tests.session.forwarding.letter_scene import FAR, NEAR, SOURCE, Scene
 
 DEAD_LETTERS = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "overflow"}
 

@@ -9,7 +9,7 @@ from node.broker.queues.commands.publishing import Move
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.lane import BLOCK_RUNS
 from tests.broker.queues.driver import HEADER_BYTES, enqueue_with, records_of, replies
-from tests.broker.queues.test_unique import UID, Shard, jobs
+from tests.broker.queues.unique_shard import UID, Shard, jobs
 from tests.broker.queues.whole_state import state_bytes, unbalanced
 
 SOURCE = 3
