@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import growth, large, machine, micro, moves, page, perftest, rabbitmq, report
+from bench import commands, growth, large, machine, micro, moves, page, perftest, rabbitmq, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
@@ -24,7 +24,7 @@ from bench.workloads import WORKLOADS
 AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
-NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES]
+NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES, *commands.CASES]
 NOT_WITH_PUBLISH = ("only", "baseline", "quick", "rounds", "seconds", "growth", "micro")
 BEGAN_S = time.monotonic()
 

@@ -9,6 +9,7 @@ from typing import Any
 from bench import (
     amqp10_shovels,
     browsers,
+    commands,
     comparison,
     curve,
     fairness,
@@ -287,6 +288,7 @@ PARTS = {
     "wide": Part(20.0, Plan(3, 2.0, 0.0), measure_wide, compared.table),
     "sizes": Part(30.0, Plan(1, 0.0, 0.0), lambda run: sizes.measure(run.plan, run.log), sizes.table),
     "moves": Part(25.0, Plan(1, 0.0, 0.0), lambda run: moves.measure(run.plan, run.log), sizes.table),
+    "commands": Part(20.0, Plan(1, 0.0, 0.0), lambda run: commands.measure(run.plan, run.log), sizes.table),
     "large": Part(
         17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
     ),

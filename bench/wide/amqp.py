@@ -9,6 +9,7 @@ from bench.generator import LoadError
 from bench.wide.sockets import dial
 
 BODY = bytes(100)
+PERSISTENT = spec.BasicProperties(delivery_mode=2)
 _HEAD = struct.Struct(">BHI")
 _ACK = frame.Method(1, spec.Basic.Ack()).marshal()[: _HEAD.size + 4]
 _DELIVER = spec.Basic.Deliver.INDEX.to_bytes(4)
@@ -34,11 +35,13 @@ class Client:
         self._send(method, channel)
         self._expect(method.INDEX + 1)
 
-    def publish(self, exchange: str, key: str = "") -> None:
+    def publish(
+        self, exchange: str, key: str = "", body: bytes = BODY, properties: spec.BasicProperties = PERSISTENT
+    ) -> None:
         frames = (
             frame.Method(1, spec.Basic.Publish(exchange=exchange, routing_key=key)),
-            frame.Header(1, len(BODY), spec.BasicProperties(delivery_mode=2)),
-            frame.Body(1, BODY),
+            frame.Header(1, len(body), properties),
+            frame.Body(1, body),
         )
         self.socket.sendall(b"".join(each.marshal() for each in frames))
 
