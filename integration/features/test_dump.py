@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -20,6 +21,7 @@ from node.limits import MESSAGE_SIZE_BYTES_MAX_DEFAULT
 from node.message.field_types import Byte, Decimal
 from node.message.properties import BasicProperties
 from node.protocols.amqp10.wire.sections import Message, Properties, encode_message, value_body
+from tests.docs.manual import find_block
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -98,6 +100,28 @@ def test_dead_letters_are_saved_fixed_and_redriven(cluster: Cluster, channel: An
     channel.basic_reject(method.delivery_tag, requeue=False)
     (again,) = wait_for(lambda: dumped(node, "failed"), ANSWER_S_MAX)
     assert again["properties"]["headers"]["x-death"][0]["count"] == 2
+
+
+@pytest.mark.skipif(shutil.which("jq") is None, reason="needs jq")
+def test_steps_of_the_manual_fix_dead_letters(tmp_path: Path) -> None:
+    save = find_block("docs/operations/messages.md", "warren dump failed failed.jsonl --text EURO")
+    send = find_block("docs/operations/messages.md", "warren remove failed --text EURO")
+    sample = json.loads(find_block("docs/reference/dump-files.md", '"payload":"two cups"'))
+    with Cluster(tmp_path, 1) as cluster:
+        node = cluster["n1"]
+        for queue in ("failed", "orders"):
+            declare(node, queue)
+        run(
+            node,
+            "load",
+            saved(tmp_path / "file", [sample, {"payload": '{"currency": "EURO"}'}]),
+            "--to",
+            "failed",
+        )
+        path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+        variables = {**os.environ, "PATH": path, "WARREN_URL": f"http://{HOST}:{node.http}"}
+        subprocess.run(["/bin/sh", "-ec", f"{save}\n{send}"], cwd=tmp_path, env=variables, check=True)
+        assert (payloads(node, "failed"), payloads(node, "orders")) == (["two cups"], ['{"currency":"EUR"}'])
 
 
 @pytest.mark.parametrize("deaths", ["text", [{"queue": "dying"}], [{"count": "1", "reason": "expired"}], [1]])

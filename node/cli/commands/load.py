@@ -28,7 +28,7 @@ _MISFITS: Final = {
 
 
 def add_load(commands: Commands) -> None:
-    text = "store the messages of a file from warren dump in a queue"
+    text = "store the messages of a dumped file in a queue"
     load = add_command(commands, "load", _load, text, "fixed.jsonl --to orders", has_vhost=True)
     load.add_argument("file", help="JSON Lines, with a message in each line; - is standard input")
     add_name_completer(
