@@ -4,7 +4,6 @@ Only one policy applies to a queue, and a pattern fits queues that nobody has th
 its queues by name, and repeats what their present policy sets.
 """
 
-import re
 import zlib
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -27,14 +26,14 @@ from node.management.effects.settings import is_same_value, settings_in_force
 
 SOURCES: Final = 3
 """A queue's own value, its policy and its operator policy."""
-PATTERN_CHARS_MAX: Final = 800
+PATTERN_CHARS_MAX: Final = 500
 """Of the names that one policy lists, unless it has only one."""
 NAME_CHARS_MAX: Final = 100
 """Of a queue's name, in that of its policy."""
 LOW_PRIORITY: Final = -1
 """For queues without a policy, so that any which their owner sets later comes first."""
 
-_SPECIAL_IN_PATTERN: Final = re.compile(r"[\\^$.|?*+()\[\]{}]")
+_ESCAPES: Final = str.maketrans({each: f"\\{each}" for each in "\\^$.|?*+()[]{}"})
 
 
 def policy_for(
@@ -125,7 +124,7 @@ def _under_policy(record: QueueRecord, policy: Policy) -> QueueRecord:
     present = chain(*record.policy_lookup.vhost_policies.ranked)
     others = [each for each in present if (each.is_operator, each.name) != (policy.is_operator, policy.name)]
     policies = VhostPolicies()
-    policies.update([*others, policy])
+    policies.update([*others, replace(policy, automaton=compile_pattern(policy.pattern))])
     changed = under_policies(record, policies)
     assert isinstance(changed, QueueRecord)
     return changed
@@ -140,12 +139,12 @@ def _overlay(policy: Policy | None, values: Arguments) -> Arguments:
 
 
 def _with_definition(policy: Policy, definition: Arguments) -> Policy:
-    """Raises 406 as the change would."""
+    """Raises 406 as the change would. The pattern is valid, and compiling a list of names would hold up the node."""
     changes.set_policy(
-        0, policy.vhost, policy.name, pattern=policy.pattern, definition=definition, apply_to=policy.apply_to,
+        0, policy.vhost, policy.name, pattern="", definition=definition, apply_to=policy.apply_to,
         priority=policy.priority, is_operator=policy.is_operator,
     )  # fmt: skip
-    return replace(policy, automaton=compile_pattern(policy.pattern), table=encode_table(definition))
+    return replace(policy, table=encode_table(definition))
 
 
 def _free_name(first: str, policies: Iterable[Policy]) -> str:
@@ -163,5 +162,7 @@ def _pattern_of(names: Sequence[str]) -> str:
 
 
 def _escape(name: str) -> str:
-    escaped = _SPECIAL_IN_PATTERN.sub(r"\\\g<0>", name)
+    escaped = name.translate(_ESCAPES)
+    if escaped.isprintable():
+        return escaped
     return "".join([each if each.isprintable() else rf"\x{{{ord(each):x}}}" for each in escaped])
