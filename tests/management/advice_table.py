@@ -153,7 +153,6 @@ NO_ADVICE = (
     "node/cli/arguments.py: {} {}",  # the examples of --help, which tests/cli/test_help.py parses
     "node/cli/commands/debug_bundle.py: {} at {}",
     "node/cli/commands/debug_bundle.py: doctor",
-    "node/cli/commands/load.py: dump in a queue",
     "node/cli/dev/options.py: serve",
     "node/cli/dumps/properties.py: dump wrote it: delete that field",
     "node/cli/load_generator.py: bench",
