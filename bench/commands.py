@@ -76,9 +76,8 @@ def commands(trial: Trial, count: int, *, kind: Kind) -> None:
     set_up(trial.servers, "rate")
     rate = generator.run("traffic", trial.servers.hosts, {"name": "rate", "seconds": 3})["rate"]
     trial.note("a publisher and a consumer, messages/s", rate)
-    small, large = [_costs(trial.servers, kind, each) for each in (count // 10, count)]
+    small, large = [_costs(trial, kind, each) for each in (count // 10, count)]
     for name, cost in large.items():
-        trial.note(f"{name}, s", cost.seconds)
         trial.note(f"{name}: cost / that of a tenth", cost.nodes_s / small[name].nodes_s)
         for size, each in (("a tenth", small[name]), ("all", cost)):
             trial.note(f"{name} of {size}: longest turn, ms", 1000 * each.turn_s)
@@ -89,13 +88,15 @@ def commands(trial: Trial, count: int, *, kind: Kind) -> None:
         trial.note(f"{name} of all: memory, MiB", large[name].command_bytes / MIB)
 
 
-def _costs(servers: Servers, kind: Kind, count: int) -> dict[str, Cost]:
+def _costs(trial: Trial, kind: Kind, count: int) -> dict[str, Cost]:
+    servers = trial.servers
     queue, other, origin = (f"{name}-{count}" for name in ("queue", "other", "origin"))
     file, costs = str(servers.data / f"{queue}.jsonl"), {}
     selected, rest = count // CUSTOMERS, count - count // CUSTOMERS
 
     def run(name: str, *words: str, says: int | None) -> None:
         costs[name] = _cost(servers, words, says)
+        trial.note(f"{name}, {count:,} messages, s", costs[name].seconds)
 
     _declare(servers, queue, kind.arguments)
     _declare(servers, other, {})
