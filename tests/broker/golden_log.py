@@ -36,6 +36,7 @@ from tests.broker.golden_commands import make_change, make_command
 from tests.broker.golden_order import make_order_commands
 from tests.broker.golden_replay import make_replay_commands
 from tests.broker.golden_streams import make_stream_commands
+from tests.broker.golden_transfers import make_transfer_commands
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
@@ -131,6 +132,9 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
                 commands += make_order_commands(rng, ts, index, offset, is_upgraded=index > UPGRADE_INDEX)
             if group and index > UPGRADE_INDEX and rng.random() < 0.08:
                 commands += make_replay_commands(rng, ts)
+            if group and index > UPGRADE_INDEX and rng.random() < 0.04:
+                offset = BATCH_HEADER.size + sum(map(len, commands))
+                commands += make_transfer_commands(rng, ts, index, offset)
             kind, data = EntryKind.BATCH, BATCH_HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))

@@ -1,10 +1,13 @@
 """Logs of all versions are applied as they were when they were made."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.fifo.kind import FifoKind
+from node.broker.queues.handlers.admin import _has_messages
 from node.broker.version import NEWEST, Behaviour
 from tests.broker.golden_log import FOLDER, GROUPS, read, replay
 
@@ -43,6 +46,41 @@ def test_a_log_notices_if_a_change_of_its_version_is_undone(
     log, expected = read(FOLDER / f"{Behaviour.RELEASE_0_5}-{name}.txt")
     monkeypatch.setattr(target, as_before)
     assert replay(GROUPS[name], log) != expected
+
+
+@pytest.mark.parametrize(
+    ("target", "as_before"),
+    [
+        ("move_target.takes_every_move", lambda _settings: True),
+        ("message_ops.Behaviour", SimpleNamespace(RELEASE_1_3=NEWEST + 1)),
+        ("outbox_exits.OutboxExits._insert", lambda _exits, _runs: None),
+        ("numbered.decode_exact", lambda *values: (*decode_exact(*values)[:2], 0)),
+        (
+            "admin._has_messages",
+            lambda queue, _version, counts_all: _has_messages(queue, NEWEST, counts_all=False),
+        ),
+        (
+            "admin._has_messages",
+            lambda queue, _version, counts_all: _has_messages(
+                queue, NEWEST if counts_all else Behaviour.RELEASE_1_2, counts_all=counts_all
+            ),
+        ),
+    ],
+    ids=[
+        "room for a move",
+        "delayed move",
+        "taking back",
+        "SKIP_NUMBERS",
+        "if-empty, unacked",
+        "if-empty, delayed",
+    ],
+)
+def test_the_log_of_1_3_notices_if_a_rule_for_moves_or_deletions_is_undone(
+    target: str, as_before: object, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log, expected = read(FOLDER / f"{Behaviour.RELEASE_1_3}-shard.txt")
+    monkeypatch.setattr(f"node.broker.queues.handlers.{target}", as_before)
+    assert replay(GROUPS["shard"], log) != expected
 
 
 def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_and_assigned(
