@@ -55,6 +55,9 @@ def stored(api: ApiDriver) -> dict[str, Any]:
 def assert_export_imports(api: ApiDriver) -> None:
     """An empty node that imports the export stores the same, and the node itself would change nothing."""
     export, other = api("GET", "definitions").body, ApiDriver()
+    # No import renames a cluster, so the other one gets the name first.
+    if (name := api("GET", "global-parameters/cluster_name")).status == 200:
+        assert other("PUT", "global-parameters/cluster_name", name.body).status == 201
     answer = other("POST", "definitions", export)
     assert answer.status == 204 or (answer.status, answer.json["left_out"]) == (200, []), answer.json
     assert stored(other) == stored(api)
