@@ -12,12 +12,11 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, count
 from node.cli.commands.backup import TARGET_HELP, add_restore_options
-from node.cli.commands.browse import add_starts
-from node.cli.dumps.query import adds_delayed, query_of
+from node.cli.commands.browse import add_starts, starts_of
 from node.cli.dumps.writer import DumpWriter
 from node.cli.http_client import RequestError
 from node.cli.progress_line import ProgressLine
-from node.cli.selection import Reading, add_filters
+from node.cli.selection import Reading, add_filters, filters_of
 from node.fatal_errors import ConfigError
 from node.message.dumped import DumpedMessage, pack_message, unpack_messages
 
@@ -142,6 +141,16 @@ class _Source:
             raise RequestError(
                 f"{self._api.target.where} gave no messages: does Warren answer there?"
             ) from None
+
+
+def query_of(options: argparse.Namespace) -> dict[str, Any]:
+    """The parameters of `.../messages`."""
+    return filters_of(options) | starts_of(options)
+
+
+def adds_delayed(query: Mapping[str, Any]) -> bool:
+    """Whether the dump of a stream has its delayed messages too, behind those that the query finds."""
+    return query.keys().isdisjoint(("state", "ids", "position", "offset", "since_ms"))
 
 
 def _digest(message: DumpedMessage) -> bytes:

@@ -13,7 +13,7 @@ from node.backup.selection import Selection
 from node.backup.stored_queue import StoredQueue, find_queue
 from node.cli.backup_keys import read_identities
 from node.cli.backups import choose_manifest, explain_unreadable, format_size, open_target_with_notes
-from node.cli.dumps.query import adds_delayed, query_of
+from node.cli.commands.dump import adds_delayed, query_of
 from node.cli.dumps.writer import DumpWriter
 from node.cli.output import print_note, printable
 from node.cli.progress_line import ProgressLine
