@@ -49,7 +49,10 @@ def test_default_user_logs_in_within_the_container_of_a_node(
                 '"arguments": {"x-max-length": 5, "x-overflow": "reject-publish"}}'
             ),
         ),
-        ("queues delete orders --vhost shop --if-empty", "DELETE /api/queues/shop/orders?if-empty=true&count=true"),
+        (
+            "queues delete orders --vhost shop --if-empty",
+            "DELETE /api/queues/shop/orders?if-empty=true&count=true",
+        ),
         ("purge orders", "DELETE /api/queues/%2F/orders/contents?count=true"),
         ("queues purge orders", "DELETE /api/queues/%2F/orders/contents?count=true"),
         ("queues pause orders", "PUT /api/queues/%2F/orders/pause"),
