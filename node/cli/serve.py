@@ -6,7 +6,6 @@ import os
 from pathlib import Path
 
 from node.cli.arguments import Commands
-from node.cli.commands.backup import TARGET_HELP, add_restore_options
 from node.cli.setting_flags import add_settings, given_flags
 from node.config.settings import ENV_PREFIX, Config
 from node.runtime.processes.channel import read_start_orders
@@ -38,6 +37,8 @@ def add_serve(commands: Commands) -> None:
 
 
 def add_restore(commands: Commands) -> None:
+    from node.cli.commands.backup import TARGET_HELP, add_restore_options  # a node needs none of it
+
     parser = commands.add_parser("restore", help="begin a new cluster from a backup", allow_abbrev=False)
     parser.description = (
         "Verify a backup and load it into the empty data directory of a new cluster's first node. "
