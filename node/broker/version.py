@@ -133,9 +133,7 @@ class Capability:
     UNLIMITED_SESSIONS = Behaviour.RELEASE_1_3  # the queues of subscribers lose the limit that was a default
     DATED_RETAINED = Behaviour.RELEASE_1_3  # retained messages and wills have times, and the newer one stays
     SESSION_EVICTION = Behaviour.RELEASE_1_3  # a disconnected session can be ended to free disk space
-    LOSSLESS_MOVES = (
-        Behaviour.RELEASE_1_3
-    )  # a target stores only what fits, and the source takes back the rest
+    LOSSLESS_MOVES = Behaviour.RELEASE_1_3  # a target stores what fits, and the source takes back the rest
     TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
 
