@@ -66,7 +66,7 @@ def test_interrupted_dump_to_a_pipe_cannot_be_loaded(
         read(tmp_path / "file", capfd.readouterr().out.encode())
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("text", [f"{ONE}\r\n{TWO}\r\n", f"\n{ONE}\n \t\n{TWO}", f"{ONE}\n\ufeff{TWO}\n\n"])
 def test_file_is_read_as_people_save_it(tmp_path: Path, text: str, encoding: str) -> None:
     assert read(tmp_path / "file", text.encode(encoding)) == MESSAGES
@@ -81,9 +81,10 @@ def test_file_is_read_as_people_save_it(tmp_path: Path, text: str, encoding: str
         (f"{TWO}\n\n{TWO}{TWO}\n".encode(), "line 3: more follows"),
         (f"{TWO}\nhello\n".encode(), "line 2: it is not JSON"),
         ('{"payload": "Zoë"}'.encode("latin-1"), "line 1: it is not UTF-8"),
+        (TWO.encode("utf-16"), "line 1: it is not UTF-8"),
         (b'{"payload":' + b"[" * 3000, "line 1: it nests too deep"),
         (b" " * 7000, "line 1: it is too long"),
-        (b"\x1f\x8b\x08", "is compressed"),
+        (b"\x1f\x8b\x08", "unpack it if it is compressed"),
     ],
 )
 def test_bad_line_is_named_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:

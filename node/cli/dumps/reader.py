@@ -8,6 +8,7 @@ import stat
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
 from typing import BinaryIO, Final
@@ -24,7 +25,6 @@ r"""JSON writes a control character as `\u0001`."""
 
 _BYTE_ORDER_MARK: Final = "\ufeff"
 _UNDECODED_BYTE: Final = re.compile("[\udc80-\udcff]")
-_COMPRESSED_STARTS: Final = (b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"\xfd7zXZ", b"BZh", b"PK\x03\x04")
 
 
 class BadLine(RequestError):
@@ -80,28 +80,19 @@ class DumpReader:
         """Those that are not blank."""
         handle = self._stream.fileno()
         os.lseek(handle, self._start, os.SEEK_SET)
-        start = os.read(handle, 8)
-        if start.startswith(_COMPRESSED_STARTS):
-            raise BadLine(f"{self.name} is compressed: unpack it first")
-        os.lseek(handle, self._start, os.SEEK_SET)
-        encoding, number = json.detect_encoding(start), 0
-        with open(handle, encoding=encoding, errors="surrogateescape", closefd=False) as lines:
-            try:
-                while text := lines.readline(self._line_size_max + 1):
-                    number += 1
-                    if len(text) > self._line_size_max:
-                        raise self.bad_line(number, "it is too long for the largest message of the cluster")
-                    # Files that were joined may each have begun with a mark.
-                    text = text.removeprefix(_BYTE_ORDER_MARK)
-                    if text and not text.isspace():
-                        yield number, text
-            except UnicodeDecodeError:
-                raise BadLine(f"{self.name} is not valid {encoding.upper()}: save it as UTF-8") from None
+        with open(handle, encoding="utf-8", errors="surrogateescape", closefd=False) as lines:
+            for number, line in enumerate(iter(partial(lines.readline, self._line_size_max + 1), ""), 1):
+                if len(line) > self._line_size_max:
+                    raise self.bad_line(number, "it is too long for the largest message of the cluster")
+                # Files that were joined may each have begun with a mark.
+                text = line.removeprefix(_BYTE_ORDER_MARK)
+                if text and not text.isspace():
+                    yield number, text
 
 
 def _cause_of(error: Exception, text: str) -> str:
     if _UNDECODED_BYTE.search(text):
-        return "it is not UTF-8: save the file in that encoding"
+        return "it is not UTF-8: save the file in that encoding, or unpack it if it is compressed"
     if text.lstrip().startswith("["):
         return "it begins an array, but each message needs a line of its own: `jq -c '.[]'` writes that"
     if isinstance(error, BadValue):
