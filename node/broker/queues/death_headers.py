@@ -100,8 +100,7 @@ def with_death_headers(
 def route_before_death(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
     """Return the queue from which a dead letter came to `queue`, and the exchange and key by which it was there.
 
-    None: it died nowhere else, or its x-death is malformed. Anybody may have written that, because dead letters also
-    come by shovels and from files. So the caller must check the permission to write to that queue.
+    None: it died nowhere else, or its x-death is malformed, as that of a message from a link may be.
     """
     deaths = (properties.headers or {}).get("x-death")
     for table in deaths if isinstance(deaths, list) else ():

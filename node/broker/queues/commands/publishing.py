@@ -10,6 +10,7 @@ from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
 from node.broker.queues.commands.provenance import NO_PROVENANCE, PROVENANCE, Provenance
 from node.broker.queues.commands.special_ids import (
+    LINKED,
     NUMBERED_SOURCE_BIT,
     SOURCE_NUMBER_LIMIT,
 )
@@ -395,8 +396,11 @@ def copied_provenance(data: bytes, command_offset: int) -> Provenance | None:
     return Provenance._make(PROVENANCE.unpack_from(data, command_offset + ENQUEUE_HEAD.size))
 
 
-def is_dead_letter(data: bytes, command_offset: int) -> bool:
-    """Whether the messages of an enqueue command are dead letters of another queue."""
+def is_dead_letter(data: bytes, command_offset: int, *, or_by_link: bool = False) -> bool:
+    """Whether the messages of an enqueue command are dead letters of another queue.
+
+    With `or_by_link`, those that a link has brought count too. Their x-death may be missing or malformed.
+    """
     if not has_options(data, command_offset):
         return False
     *_, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
@@ -404,6 +408,8 @@ def is_dead_letter(data: bytes, command_offset: int) -> bool:
     source_uid = OPTIONS_STRUCT.unpack_from(data, at)[4]
     if source_uid >= _MOVE_BIT and (move := options_of(data, command_offset).move) is not None:
         return move.is_dead_letter
+    if or_by_link and source_uid & LINKED == LINKED:
+        return True
     return bool(source_uid) and not source_uid & NUMBERED_SOURCE_BIT
 
 

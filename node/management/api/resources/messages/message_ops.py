@@ -167,7 +167,8 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     )
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
-        origin = route_before_death(each.record.properties, record.name)
+        # A publisher's own x-death would send its message to any queue, with the rights of the caller.
+        origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
         by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
         await yield_if_due()
     targets: list[tuple[QueueRecord, list[FoundMessage]]] = []

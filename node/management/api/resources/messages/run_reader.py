@@ -124,7 +124,8 @@ def read_run_messages(
     """The messages of a run that its entry still has: the record's number, it, and whether it is a dead letter."""
     for start, found in commands.find_all(data, command_offset, first, count):
         if found.data:
-            offset, is_dead_letter = found.offset, commands.is_dead_letter(found.data, found.command_offset)
+            offset = found.offset
+            is_dead_letter = commands.is_dead_letter(found.data, found.command_offset, or_by_link=True)
             for number in range(start, start + found.messages):
                 message, offset = read_record(found.data, offset)
                 yield number, message, is_dead_letter

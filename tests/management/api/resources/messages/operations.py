@@ -32,10 +32,10 @@ def publish(api: ApiDriver, *texts: str, queue: str = "jobs", **headers: Any) ->
         assert api("POST", "exchanges/%2F/amq.default/publish", body).json["routed"] is True
 
 
-def reject(api: ApiDriver, count: int) -> None:
-    """Messages of `jobs` become dead letters."""
+def reject(api: ApiDriver, count: int, queue: str = "jobs") -> None:
+    """Messages of the queue become dead letters."""
     asked = {"count": count, "ackmode": "reject_requeue_false", "encoding": "auto"}
-    assert len(api("POST", "queues/%2F/jobs/get", asked).json) == count
+    assert len(api("POST", f"queues/%2F/{queue}/get", asked).json) == count
     api.alone.wait(3)
 
 

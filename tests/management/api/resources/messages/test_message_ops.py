@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 
 from node.broker.queues import commands
+from node.broker.queues.death_headers import route_before_death
 from node.management.api.resources.messages import arrivals, selection
+from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.api.resources.messages.operations import (
@@ -103,18 +105,21 @@ def death_in(queue: object, **changes: Any) -> dict[str, Any]:
     return {"x-death": [{"queue": queue, "exchange": "", "routing-keys": ["old.key"], **changes}]}
 
 
-def test_redrive_follows_an_x_death_that_came_from_elsewhere(api: ApiDriver) -> None:
-    """As by a shovel or from a file. It outlasts a move."""
+def test_redrive_follows_only_a_brokers_x_death_also_after_a_move(api: ApiDriver) -> None:
     api("PUT", "queues/%2F/saved", {"durable": True})
-    publish(api, "a", queue="saved", **death_in("jobs"))
-    assert operate(api, "move", {"all": True, "to": "dead"}, queue="saved")["moved"] == 1
+    publish(api, "a")
+    reject(api, 1)
+    publish(api, "forged", queue="dead", **death_in("jobs"))
+    assert operate(api, "move", {"all": True, "to": "saved"}, queue="dead")["moved"] == 2
+    assert operate(api, "move", {"all": True, "to": "dead"}, queue="saved")["moved"] == 2
     api.add_user("reader", "management")
     assert (
         api("PUT", "permissions/%2F/reader", {"configure": "", "write": "dead", "read": ".*"}).status == 201
     )
     assert operate(api, "redrive", {"all": True}, queue="dead", user="reader") == 401
     assert operate(api, "redrive", {"all": True}, queue="dead")["redriven"] == 1
-    assert [(each["payload"], each["routing_key"]) for each in browse(api)] == [("a", "old.key")]
+    assert [(each["payload"], each["routing_key"]) for each in browse(api)] == [("a", "jobs")]
+    assert texts(api, "dead") == ["forged"]
 
 
 @pytest.mark.parametrize(
@@ -129,10 +134,9 @@ def test_redrive_follows_an_x_death_that_came_from_elsewhere(api: ApiDriver) -> 
         death_in("jobs", **{"routing-keys": [3]}),
     ],
 )
-def test_redrive_leaves_a_malformed_x_death(api: ApiDriver, headers: dict[str, Any]) -> None:
-    publish(api, "a", queue="dead", **headers)
-    answer = operate(api, "redrive", {"all": True}, queue="dead")
-    assert (answer["redriven"], answer["left"], texts(api, "dead")) == (0, 1, ["a"])
+def test_malformed_x_death_names_no_queue(headers: dict[str, Any]) -> None:
+    assert route_before_death(BasicProperties(headers=death_in("jobs")), "dead") == ("jobs", "", "old.key")
+    assert route_before_death(BasicProperties(headers=headers), "dead") is None
 
 
 def page_through(
@@ -177,9 +181,11 @@ def test_later_page_does_not_overtake_what_stays(api: ApiDriver, monkeypatch: py
 
 def test_full_origin_holds_up_no_other_in_a_redrive(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(selection, "SELECTED_MAX", 2)
-    api("PUT", "queues/%2F/small", {"durable": True, "arguments": {"x-max-length": 1}})
+    arguments = {"x-max-length": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": arguments})
     for text, origin in zip("abcdef", ["small", "small", "jobs"] * 2, strict=True):
-        publish(api, text, queue="dead", **death_in(origin))
+        publish(api, text, queue=origin)
+        reject(api, 1, queue=origin)
     totals = page_through(api, "queues/%2F/dead/messages/redrive", {"all": True}, int)
     assert totals == {"redriven": 3, "no_room": 3}
     assert (texts(api, "small"), texts(api), texts(api, "dead")) == (["a"], [*"cf"], [*"bde"])
