@@ -85,11 +85,28 @@ class Arrivals:
 
     async def count(self, target: QueueRecord, messages: list[FoundMessage]) -> None:
         """The dry run of `move`. What would fit takes room from the later pages."""
-        fitting, load = await self._fitting(target, messages), self._loads.get(target.uid, Load())
+        fitting = await self._fitting(target, messages)
         self.stored += len(fitting)
-        if has_length_limit(target.settings) and load != FILLED:
-            size_bytes = sum([each.size_bytes for each in fitting])
-            self._loads[target.uid] = Load(load.messages + len(fitting), load.size_bytes + size_bytes)
+        self._reserve(target, fitting)
+
+    async def admit_earlier(
+        self, messages: list[FoundMessage], due_ms: int, *, are_ready_at_once: bool
+    ) -> list[FoundMessage]:
+        """Return those that may get a new time in their own queue, and leave the others.
+
+        A message that is brought forward needs room as if it were ready, or it would push out the oldest one.
+        """
+        queue = self._source
+        if queue.settings.rejects_publish or not has_length_limit(queue.settings):
+            return messages
+        earlier, others = list[FoundMessage](), list[FoundMessage]()
+        for each in messages:
+            is_earlier = each.run.state == MessageState.DELAYED and each.cursor.position[0] > due_ms
+            (earlier if is_earlier else others).append(each)
+        fitting = await self._fitting(queue, earlier, are_its_own=True)
+        if not are_ready_at_once:
+            self._reserve(queue, fitting)
+        return others + fitting
 
     async def move(self, target: QueueRecord, messages: list[FoundMessage], send: Send) -> None:
         """Send those that fit, and wait until the target has answered for them."""
@@ -120,7 +137,16 @@ class Arrivals:
                 page.rest["next"] += f"{CURSOR_LOAD_SEPARATOR}{uid}.{load.messages}.{load.size_bytes}"
         return page.rest | ({"pending": self.pending} if self.pending else {})
 
-    async def _fitting(self, target: QueueRecord, messages: list[FoundMessage]) -> list[FoundMessage]:
+    def _reserve(self, target: QueueRecord, messages: list[FoundMessage]) -> None:
+        """Take room from the later pages for messages that the target does not count yet."""
+        load = self._loads.get(target.uid, Load())
+        if has_length_limit(target.settings) and load != FILLED:
+            size_bytes = sum([each.size_bytes for each in messages])
+            self._loads[target.uid] = Load(load.messages + len(messages), load.size_bytes + size_bytes)
+
+    async def _fitting(
+        self, target: QueueRecord, messages: list[FoundMessage], *, are_its_own: bool = False
+    ) -> list[FoundMessage]:
         """Return those that the target has room for now, and leave the others."""
         misfits: Sequence[Misfit | None]
         if (load := self._loads.get(target.uid, Load())) == FILLED:
@@ -131,8 +157,9 @@ class Arrivals:
             await self._request.require(Capability.LOSSLESS_MOVES)
             offered = [(each.record, each.size_bytes) for each in messages]
             delayed = (at for at, each in enumerate(messages) if each.run.state == MessageState.DELAYED)
+            delayed_from = None if are_its_own else next(delayed, None)
             misfits = await room_for(
-                self._request, target, offered, ahead=load, delayed_from=next(delayed, None)
+                self._request, target, offered, ahead=load, delayed_from=delayed_from, are_its_own=are_its_own
             )
         by_misfit: dict[Misfit | None, list[FoundMessage]] = {}
         for each, misfit in zip(messages, misfits, strict=True):

@@ -81,7 +81,10 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
 
     @takes(RescheduleBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Make them ready at `deliver_at_ms`, or `delay_ms` after the selection began."""
+        """Make them ready at `deliver_at_ms`, or `delay_ms` after the selection began.
+
+        `no_room` counts those that keep their later time, because they would push others out of the queue.
+        """
         return await _reschedule(request, is_dry_run=False)
 
 
@@ -219,7 +222,7 @@ async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any
     # It is a move within one queue: messages are taken out, and put back with another time.
     await authorized_queue(request)
     record = await authorized_queue(request, action="write")
-    body = request.body(RescheduleBody)
+    body, loads = split_loads(request.body(RescheduleBody))
     given = body.model_fields_set
     if ("delay_ms" in given) == ("deliver_at_ms" in given):
         raise errors.bad_request("give either delay_ms, or deliver_at_ms in milliseconds since the epoch")
@@ -237,10 +240,13 @@ async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any
     due = body.deliver_at_ms if delay_ms is None else page.began_ms + delay_ms
     if due > DELIVER_AT_MS_MAX:
         raise errors.bad_request("that is after the year 9999")
+    arrivals = Arrivals(request, record, page, loads)
+    are_ready_at_once = due <= request.view.log_time(record.group) and not is_dry_run
+    admitted = await arrivals.admit_earlier(page.matches, due, are_ready_at_once=are_ready_at_once)
     if is_dry_run:
-        return {"rescheduled": len(page.matches), **page.rest}
-    changed = await _submit(request, record, page, page.matches, action=MessageAction.DELAY, value=due)
-    return {"rescheduled": changed, **page.rest}
+        return {"rescheduled": len(admitted), **arrivals.fields()}
+    changed = await _submit(request, record, page, admitted, action=MessageAction.DELAY, value=due)
+    return {"rescheduled": changed, **arrivals.fields()}
 
 
 async def _submit(

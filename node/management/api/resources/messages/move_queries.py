@@ -65,15 +65,17 @@ async def room_for(
     *,
     ahead: Load | None = None,
     delayed_from: int | None = None,
+    are_its_own: bool = False,
 ) -> list[Misfit | None]:
     """Why a queue would not store each message now, or None. A message comes with the size of its whole body.
 
-    None overtakes one that finds the queue full. Raises UnansweredError.
+    None overtakes one that finds the queue full. Messages that `are_its_own` are no duplicates of themselves.
+    Raises UnansweredError.
     """
-    offered = []
+    offered, checks_ids = [], target.settings.is_unique and not are_its_own
     for record, body_bytes in messages:
         head = stored_form(record._replace(body=b""))
-        offered.append((body_bytes, len(head), unique_id_of(head).hex() if target.settings.is_unique else ""))
+        offered.append((body_bytes, len(head), unique_id_of(head).hex() if checks_ids else ""))
         await yield_if_due()
     row = await _query(
         request,

@@ -221,6 +221,25 @@ def test_delayed_message_is_rescheduled_and_cancelled(api: ApiDriver) -> None:
     assert texts(api) == ["a"]
 
 
+@pytest.mark.parametrize("delay_ms", [0, 5_000])
+@pytest.mark.parametrize("limit", ["x-max-length", "x-max-length-bytes"])
+def test_reschedule_pushes_nothing_out_of_its_queue(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch, limit: str, delay_ms: int
+) -> None:
+    monkeypatch.setattr(selection, "SELECTED_MAX", 2)
+    arguments = {limit: 4, "x-message-deduplication": True}
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": arguments})
+    publish(api, "1", queue="small")
+    for text in "abcdefg":
+        publish(api, text, queue="small", **{"x-delay": 600_000, "x-deduplication-header": text})
+    path, body = "queues/%2F/small/messages/reschedule", {"all": True, "delay_ms": delay_ms}
+    for prefix in ("dry-run/", ""):
+        assert page_through(api, prefix + path, body, int) == {"rescheduled": 3, "no_room": 4}
+    api.alone.wait(120)
+    assert texts(api, "small") == [*"1abcdefg"]
+    assert page_through(api, path, {"all": True, "delay_ms": 900_000}, int) == {"rescheduled": 4}
+
+
 def test_move_needs_read_on_source_and_write_on_target(api: ApiDriver) -> None:
     publish(api, "a")
     for name, write, read in (("ada", "jobs", "jobs"), ("bob", "dead", "dead")):
