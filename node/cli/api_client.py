@@ -272,6 +272,12 @@ class ApiClient:
             raise Conflict(reason, json.loads(response.body))
         if path[0] == "dry-run":
             path = path[1:]
+            if path[0] == "queues" and response.status == 404 and reason == "Not Found":
+                self.get(*path[:3], columns="name")  # it raises if the queue is what is missing
+                raise RequestError(
+                    f"the node at {target.where} has no --dry-run for this, so nothing was done: "
+                    "ask a node of Warren 1.3"
+                )
         if "/".join(path[:2]) in _ENTITY_NAMES:
             path = ("/".join(path[:2]), *path[2:])
         entity = _ENTITY_NAMES.get(path[0])

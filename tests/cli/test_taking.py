@@ -118,3 +118,14 @@ def test_nothing_is_taken_from_a_broker_that_cannot_hold_it(
     peer.responses = [NOT_FOUND, (200, '{"name": "jobs"}')]
     assert main(["consume", "jobs"]) == 1
     assert "none was taken" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("queue", "error"), [((200, '{"name": "jobs"}'), "has no --dry-run"), (NOT_FOUND, "there is no queue")]
+)
+def test_missing_dry_run_is_told_from_a_missing_queue(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str], queue: tuple[int, str], error: str
+) -> None:
+    peer.responses = [NOT_FOUND, queue]
+    assert main(["remove", "jobs", "--all", "--dry-run"]) == 1
+    assert error in capsys.readouterr().err
