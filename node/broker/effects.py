@@ -139,12 +139,14 @@ class QueueProbed(NamedTuple):
 class QueueState(NamedTuple):
     """The counts of a queue, as in declare-ok: ready messages and attached consumers.
 
-    `delayed` is for links. It is 0 before `Behaviour.RELEASE_1_3`, because an older node could not read it.
+    For links, it also says when the first and the last delayed message are due, in seconds since the epoch. Both are 0
+    if there is none, and before `Behaviour.RELEASE_1_3`, because an older node could not read them.
     """
 
     ready: int
     consumers: int
-    delayed: int = 0
+    first_due_s: int = 0
+    last_due_s: int = 0
 
 
 MessageCounts = dict[int, dict[int, int]]

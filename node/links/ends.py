@@ -64,14 +64,21 @@ class LinkEnd(Protocol):
         """Close the socket. It may be called again."""
 
 
+class DueTimes(NamedTuple):
+    """When the first and the last delayed message of a source are due, in seconds by its own clock."""
+
+    first_s: int
+    last_s: int
+
+
 class Source(LinkEnd, Protocol):
     @property
     def backlog(self) -> int | None:
         """Messages that were ready a moment ago. None: unknown."""
 
     @property
-    def delayed_count(self) -> int:
-        """Messages that were not due a moment ago. 0 if its broker does not tell, or the link has not asked."""
+    def due_times(self) -> DueTimes | None:
+        """Of the messages that were delayed just before `backlog` was counted. None: none, or unknown."""
 
     @property
     def is_limited(self) -> bool:

@@ -63,7 +63,8 @@ class LinkOptions:
     Args:
         reconnect_ms: the first delay after a failure. It doubles up to `RECONNECT_MS_MAX`.
         count_max: after so many messages it stops as `DELETED`, with `remaining` 0.
-        ends_with_backlog: without a `count_max`, the backlog at the start is that, with the delayed messages.
+        ends_with_backlog: without a `count_max`, the backlog at the start is that. If messages are delayed then, it
+            moves all that comes until these are due, because they join the queue behind later ones, and then counts.
         ends_when_empty: it stops as it does after `count_max` when its source has run dry.
         countdown: keeps that count right through failures.
         lifetime_ms: so long after it has begun to run, it stops as it does after `count_max`.
@@ -144,6 +145,7 @@ class Link:
         # When a message last arrived or none waited, and when one last waited.
         self._last_unstalled_ms = self._last_waiting_ms = context.now_ms()
         self._empty_since_ms = context.now_ms()  # since when its source has been empty
+        self._last_due_s: int | None = None  # of the messages that were delayed when it first asked
         self._status = Status(since_ms=context.now_ms(), remaining=options.count_max)
         self._set_state = partial(self._status.show, context.now_ms)
 
@@ -198,7 +200,7 @@ class Link:
             self._last_waiting_ms = now_ms
         else:
             self._last_unstalled_ms = now_ms
-        if has_work or self._context.budget.is_short or (source is not None and source.delayed_count):
+        if has_work or self._context.budget.is_short or self._awaits_delayed:
             self._empty_since_ms = now_ms
         elif (
             now_ms > max(self._empty_since_ms, self._last_progress_ms) + EMPTY_SOURCE_TIMEOUT_MS
@@ -247,8 +249,8 @@ class Link:
         status, source = self._status, self._source
         if status.state is State.STOPPED:
             return
-        if status.remaining is None and self._options.ends_with_backlog and source is not None:
-            status.remaining = None if source.backlog is None else source.backlog + source.delayed_count
+        if source is not None and self._must_count_backlog:
+            self._count_backlog(source)
         self._send_due_acks()
         if (
             status.remaining == 0
@@ -438,6 +440,29 @@ class Link:
     # -- the countdown
 
     @property
+    def _must_count_backlog(self) -> bool:
+        """Whether it ends with a count that it lacks, although its source could give it."""
+        return (
+            self._options.ends_with_backlog
+            and self._status.remaining is None
+            and self._source is not None
+            and self._source.backlog is not None
+        )
+
+    @property
+    def _awaits_delayed(self) -> bool:
+        """A link that ends with its backlog does not wait for later retries, which may never cease."""
+        due_times = None if self._source is None else self._source.due_times
+        return due_times is not None and (self._last_due_s is None or due_times.first_s <= self._last_due_s)
+
+    def _count_backlog(self, source: Source) -> None:
+        """A backlog lacks what is assigned to the link, so it waits until its consumer has ended."""
+        if self._last_due_s is None and source.due_times is not None:
+            self._last_due_s = source.due_times.last_s
+        if not (self._awaits_delayed or source.is_consuming or self._unacked):
+            self._status.remaining = source.backlog
+
+    @property
     def _withholds_acks(self) -> bool:
         return self._options.countdown is not None and bool(self._options.countdown.withheld)
 
@@ -539,6 +564,8 @@ class Link:
         self._context.budget.held_bytes += size_bytes
 
     def _wants_more(self) -> bool:
+        if self._must_count_backlog and not self._awaits_delayed:
+            return False
         remaining = self._status.remaining
         is_short = remaining is None or remaining > len(self._unacked) or self._expects_repeats
         return self._stop_reason is None and is_short and self._options.has_demand()

@@ -116,7 +116,7 @@ def _encode_reply(
         tag = REFUSED if value.refusals else OVERFLOWED
         numbers += (tag, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
         numbers += (len(value.refusals), *chain.from_iterable(value.refusals)) if value.refusals else ()
-    elif isinstance(value, QueueState) and value.delayed:
+    elif isinstance(value, QueueState) and value.last_due_s:
         numbers += (QUEUE_STATE_WITH_DELAYED, request_id, *value)
     elif isinstance(value, QueueState):
         numbers += (QUEUE_STATE_REPLY, request_id, value.ready, value.consumers)
@@ -226,7 +226,7 @@ _DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
     REFUSED: lambda take: Reply(take(), Overflowed(_decode_pairs(take), _decode_refusals(take))),
     GET_REPLY: _decode_get_reply,
     QUEUE_STATE_REPLY: lambda take: Reply(take(), QueueState(take(), take())),
-    QUEUE_STATE_WITH_DELAYED: lambda take: Reply(take(), QueueState(take(), take(), take())),
+    QUEUE_STATE_WITH_DELAYED: lambda take: Reply(take(), QueueState(take(), take(), take(), take())),
     DELIVER: _decode_deliver,
     DELIVER_MANY: _decode_deliver_many,
     CANCELLED: lambda take: Cancelled(take()),

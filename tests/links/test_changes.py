@@ -134,10 +134,23 @@ def test_a_shovel_that_ends_with_its_backlog_waits_for_the_delayed_messages(site
     client.publish("in", b"late", headers={"x-delay": 40_000})
     site.shovel(src_delete_after="queue-length", seconds=20)
     restart_owner(site)
-    assert (site.row["state"], site.row["remaining"], site.row["stalled_s"]) == ("running", 1, 0)
+    assert (site.row["state"], site.row["stalled_s"]) == ("running", 0)
     site.wait(30)
     assert (site.here.bodies("out"), list(site.manager.rows())) == ([*numbered(ready), b"late"], [])
     assert f"{ready + 1} in all" in site.reports[-1].text
+
+
+def test_later_messages_do_not_take_the_turn_of_a_delayed_one_nor_keep_the_shovel(site):
+    client = site.here.queue("in", b"first")
+    client.publish("in", b"late", headers={"x-delay": 20_000})
+    site.shovel(src_delete_after="queue-length")
+    for body in numbered(15):
+        client.publish("in", body)
+        client.publish("in", b"retry", headers={"x-delay": 600_000})
+        site.wait(2)
+    moved = site.here.bodies("out")
+    assert (b"late" in moved, list(site.manager.rows())) == (True, [])
+    assert sorted(moved + site.here.bodies("in")) == sorted([b"first", b"late", *numbered(15)])
 
 
 def test_another_name_of_the_same_broker_loses_nothing(site):

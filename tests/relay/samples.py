@@ -34,7 +34,7 @@ EFFECTS = [
     Reply(3, Overflowed(((0, 2),), ((0, 0, 7, True), (1, 2, 8, False)))),
     Reply(4, Overflowed(((0, 1), (5, 5)))),
     Reply(5, QueueState(3, 2)),
-    Reply(5, QueueState(3, 2, delayed=7)),
+    Reply(5, QueueState(3, 2, first_due_s=1_800_000_000, last_due_s=1_800_000_007)),
     Reply(6, GetResult(FIRST, 9, (SECOND,))),
     *[Reply(7, rejection) for rejection in Rejection],
     Deliver(8, [FIRST, SECOND], is_late=True),

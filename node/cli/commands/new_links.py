@@ -15,8 +15,8 @@ from node.config.textfile import TextError, read_secret_file
 COMPONENT_BY_KIND: Final = {"shovel": "shovel", "upstream": "federation-upstream", "bridge": "mqtt-bridge"}
 _DIRECTION_HELP: Final = {"out": "sent there", "in": "fetched from there", "both": "carried both ways"}
 _ONCE_NOTE: Final = (
-    "it deletes itself when it has moved as many messages as wait now, with delayed ones when they are due; "
-    "the node's log then has the count"
+    "it deletes itself when it has moved the messages that wait now; if some are delayed, it also moves all that "
+    "come until these are due; the node's log then has the count"
 )
 _SHOVEL_KEY_PREFIXES: Final = {"from": "src", "to": "dest"}
 

@@ -27,7 +27,7 @@ from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
 from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
 from node.links.checkpointer import Checkpointer
-from node.links.ends import Message, SourceEvents
+from node.links.ends import DueTimes, Message, SourceEvents
 from node.links.interfaces import LinkContext
 from node.links.rabbitmq.options import KEEP_AMQP10_OPTION, SOURCE_LOCK_OPTION
 from node.links.uri import Uri
@@ -38,6 +38,7 @@ from node.message.republish import PER_DELIVERY_HEADERS
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import (
     DELAYED_ARGUMENT,
+    DUE_TIMES_QUEUE,
     LINK_ARGUMENT,
     LinkDeliveries,
     LinkIncarnations,
@@ -94,7 +95,7 @@ class AmqpSource(AmqpClient):
         self._link = link
         self.is_open = self.is_consuming = self._is_cancelled = False
         self._count: int | None = None  # of the queue's messages
-        self.delayed_count = 0
+        self.due_times: DueTimes | None = None
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._tail_search: TailSearch | None = None
         self._lock: SourceLock | None = None  # from the first `consume` on
@@ -140,14 +141,16 @@ class AmqpSource(AmqpClient):
         self._link.changed()
 
     def _poll(self) -> Script:
-        """A message that falls due between the two requests is in both counts, and so in the backlog alone."""
-        self._polled_ms, total = self.context.now_ms(), 0
+        """A message that falls due between the two requests is in both answers, and never in neither."""
+        self._polled_ms, due_times = self.context.now_ms(), None
         try:
             if self._options.counts_delayed and self.is_numbered and self._cursor is None:
                 reply = yield QueueDeclare(
                     queue=self._options.queue, passive=True, arguments={DELAYED_ARGUMENT: True}
                 )
-                total = getattr(reply, "message_count", 0)
+                match reply:
+                    case methods.QueueDeclareOk(name, first_s, last_s) if name == DUE_TIMES_QUEUE and last_s:
+                        due_times = DueTimes(first_s, last_s)
             reply = yield methods.QueueDeclare(queue=self._options.queue, passive=True)
         except ChannelError as error:
             if error.code != ACCESS_REFUSED:
@@ -155,7 +158,7 @@ class AmqpSource(AmqpClient):
             self._count = None
         else:
             self._count = getattr(reply, "message_count", None)
-            self.delayed_count = max(total - (self._count or 0), 0)
+            self.due_times = due_times
         if self._cursor is not None and self._tail_search is None:
             yield from self._search_tail()
 
@@ -188,7 +191,7 @@ class AmqpSource(AmqpClient):
         elif not self.is_open:
             self.is_open = self._cursor is not None and self._cursor.is_ready()
         elif (self._count is not None or self._cursor is not None) and not self.is_busy:
-            is_idle = not (self.backlog or self.delayed_count) and self._delivered_ms < self._polled_ms
+            is_idle = not (self.backlog or self.due_times) and self._delivered_ms < self._polled_ms
             if self.context.now_ms() >= self._polled_ms + (IDLE_POLL_MS if is_idle else BUSY_POLL_MS):
                 self.run(self._poll())
         if self._lock is not None:

@@ -128,8 +128,8 @@ class Amqp10Source(TransferReader):
         return 1 if count == 0 and self._partial is not None else count
 
     @property
-    def delayed_count(self) -> int:
-        return 0
+    def due_times(self) -> None:
+        return None
 
     @property
     def is_idle(self) -> bool:

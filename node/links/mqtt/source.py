@@ -38,7 +38,7 @@ class MqttSource:
     is_open = True
     is_numbered = False
     backlog = None
-    delayed_count = 0
+    due_times = None
     is_limited = False
     wait_reason = ""
 

@@ -247,8 +247,14 @@ def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
     queue = engine.queues.get(uid)
     if queue is None:
         return _missing_queue_rejection(engine, uid)
-    delayed = queue.delayed.count if engine.version >= Behaviour.RELEASE_1_3 else 0
-    return QueueState(queue.waiting_count, queue.consumers.attached_count, delayed)
+    dues_ms = (
+        (queue.delayed.next_due(), queue.delayed.last_due())
+        if engine.version >= Behaviour.RELEASE_1_3
+        else ()
+    )
+    return QueueState(
+        queue.waiting_count, queue.consumers.attached_count, *[-(-due_ms // 1000) for due_ms in dues_ms]
+    )
 
 
 def _missing_queue_rejection(engine: Engine, uid: int) -> Rejection:

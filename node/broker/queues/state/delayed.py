@@ -166,6 +166,12 @@ class DelayedRuns:
         dues = [due for due, _ in self.fresh[:1]] + [due for (due, _), _ in self._block_head_heap[:1]]
         return max(min(dues), 1) if dues else 0
 
+    def last_due(self) -> int:
+        """When the last run is due, 0: there is none."""
+        dues = [due for due, _ in self.fresh]
+        dues += [_due_run_at(block, columns.record_count(block) - 1)[0] for block, _ in self.blocks.values()]
+        return max(*dues, 1) if dues else 0
+
     def take(self, now: int) -> DueRun | None:
         """Remove and return the run that is due first, if its time has come."""
         fresh, heads = self.fresh, self._block_head_heap

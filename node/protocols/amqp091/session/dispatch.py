@@ -13,6 +13,8 @@ from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import (
     DELAYED_ARGUMENT,
+    DUE_S_MAX,
+    DUE_TIMES_QUEUE,
     INCARNATIONS_ARGUMENT,
     LinkPublishes,
     LinkRelease,
@@ -78,9 +80,11 @@ def _queue_declare(channel: AmqpChannel, method: methods.QueueDeclare) -> Script
         flags = {"durable": method.durable, "exclusive": method.exclusive, "auto_delete": method.auto_delete}
         name, state = yield from declare.declare_queue(channel, name, method.arguments, **flags)
     channel.last_queue = name
-    counts_delayed = method.passive and method.arguments.get(DELAYED_ARGUMENT) is True
-    count = state.ready + state.delayed if counts_delayed else state.ready
-    channel.answer(methods.QueueDeclareOk(name, count, state.consumers))
+    if method.passive and method.arguments.get(DELAYED_ARGUMENT) is True:
+        first_s, last_s = min(state.first_due_s, DUE_S_MAX), min(state.last_due_s, DUE_S_MAX)
+        channel.answer(methods.QueueDeclareOk(DUE_TIMES_QUEUE, first_s, last_s))
+    else:
+        channel.answer(methods.QueueDeclareOk(name, state.ready, state.consumers))
 
 
 def _queue_delete(channel: AmqpChannel, method: methods.QueueDelete) -> Script:

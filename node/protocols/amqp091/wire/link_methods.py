@@ -19,8 +19,12 @@ INCARNATIONS_ARGUMENT: Final = "x-warren-incarnations"
 SUBSCRIBERS_QUEUE: Final = "amq.warren.subscribers"
 """Of `LinkPublishes`, and no queue: each message is routed by its own address, but reaches only subscribers. Those are
 exclusive and auto-delete queues, and MQTT's clients. Before release 1.3, it is a queue that is missing."""
-DELAYED_ARGUMENT: Final = "x-warren-with-delayed"
-"""Of a passive queue.declare: count the delayed messages too. Release 1.2 and earlier ones ignore it."""
+DELAYED_ARGUMENT: Final = "x-warren-due-times"
+"""Of a passive queue.declare: in place of its two counts, the reply says when the first and the last delayed message
+are due, in seconds since the epoch, or has 0. It then names `DUE_TIMES_QUEUE`. Release 1.2 ignores the argument."""
+DUE_TIMES_QUEUE: Final = "amq.warren.due-times"
+DUE_S_MAX: Final = (1 << 32) - 1
+"""It stands for any later time too."""
 _CLASS: Final = 22_354
 
 
