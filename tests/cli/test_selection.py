@@ -2,9 +2,11 @@
 
 import json
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from node.cli.api_client import ApiClient
 from node.cli.main import main
 from tests.cli.http_peer import Peer, peer  # noqa: F401 - a fixture
 
@@ -44,6 +46,14 @@ def test_interrupted_command_says_what_it_has_done(peer: type[Peer], capsys: Cap
     peer.responses.append((503, '{"reason": "no leader"}'))
     assert main(["move", "orders", "--to", "other", "--all"]) == 1
     assert capsys.readouterr().out == "at least 5 messages moved from orders to other\n"
+
+
+def test_interruption_of_the_first_page_is_reported(monkeypatch: pytest.MonkeyPatch, capsys: Capture) -> None:
+    monkeypatch.setattr(ApiClient, "post", Mock(side_effect=KeyboardInterrupt))
+    assert main(["remove", "orders", "--all"]) == 130
+    output = capsys.readouterr()
+    assert output.out == "at least 0 messages removed from orders\n"
+    assert "may still finish a page" in output.err
 
 
 def test_reschedule_goes_through_all_pages(peer: type[Peer], capsys: Capture) -> None:

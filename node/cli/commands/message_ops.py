@@ -8,9 +8,9 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import CommandHandler, Commands, add_command, add_name_completer, count
 from node.cli.http_client import RequestError, Unavailable
-from node.cli.output import format_count, print_line
+from node.cli.output import format_count, print_line, print_note
 from node.cli.quantities import duration_ms
-from node.cli.selection import add_filters, change_selection
+from node.cli.selection import PAGE_MESSAGES_MAX, add_filters, change_selection
 
 WHY_LEFT = {
     "unacked": "held by consumers: close their connections, and repeat the command",
@@ -95,10 +95,15 @@ def _change(
     try:
         change_selection(api, options, action, fields, done=done, totals=totals)
     except (RequestError, KeyboardInterrupt) as error:
-        if totals:
+        is_interrupted = isinstance(error, KeyboardInterrupt)
+        if totals or is_interrupted:
             # A request without a response may still have been carried out.
-            is_open = isinstance(error, Unavailable | KeyboardInterrupt)
+            is_open = is_interrupted or isinstance(error, Unavailable)
             _print_done(options, totals, done=done, what=what, prefix="at least " if is_open else "")
+        if is_interrupted and not options.dry_run:
+            print_note(
+                f"interrupted, but the node may still finish a page of up to {PAGE_MESSAGES_MAX:,} messages"
+            )
         raise
     _print_done(options, totals, done=done, what=what)
     if problems := list(_describe_undone(options, totals, done=done)):
