@@ -5,7 +5,7 @@ import os
 import stat
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from http.client import HTTPException, HTTPResponse
 from typing import Final
@@ -30,23 +30,26 @@ class Taker:
     def take(self, count_max: int | None, *, waits: bool) -> None:
         """Ends after `count_max` messages, or when none is ready, unless it `waits`."""
         while self.count != count_max:
-            # A pipe accepts what its reader never reads, as with `| head -1`. So the batches begin small.
-            wanted = max(self.count, 1)
-            if count_max is not None:
-                wanted = min(wanted, count_max - self.count)
-            if not self._take_batch(wanted):
+            if not self._take_batches(count_max):
                 if not waits:
                     return
                 time.sleep(EMPTY_QUEUE_POLL_S)
 
-    def _take_batch(self, wanted: int) -> bool:
-        """Returns whether the queue had a message."""
+    def _wanted(self, count_max: int | None) -> int:
+        """A pipe accepts what its reader never reads, as with `| head -1`. So the batches begin small."""
+        wanted = max(self.count, 1)
+        return wanted if count_max is None else min(wanted, count_max - self.count)
+
+    def _take_batches(self, count_max: int | None) -> bool:
+        """Take those of one response. Returns whether the queue had a message."""
+        failure: BaseException | None = None
         with ExitStack() as stack:
-            response = self._open(stack, wanted)
+            response = self._open(stack, self._wanted(count_max))
             delivery = json.loads(response.readline())
             if not delivery["messages"]:
                 return False
-            failure = self._write_and_ack(response, delivery["id"], delivery["messages"])
+            while failure is None and "messages" in delivery:
+                failure, delivery = self._write_and_ack(response, delivery, count_max)
         if failure is not None:  # inside the request, it would pass for an error of the connection
             raise failure
         return True
@@ -61,39 +64,44 @@ class Taker:
             ) from None
 
     def _write_and_ack(
-        self, response: HTTPResponse, delivery_id: str, messages: Sequence[Item]
-    ) -> BaseException | None:
-        """Returns what has stopped the writing."""
+        self, response: HTTPResponse, delivery: Item, count_max: int | None
+    ) -> tuple[BaseException | None, Item]:
+        """Returns what has stopped the writing, and the next line of the response."""
         before = self.count
         failure: BaseException | None = None
         try:
-            for message in messages:
+            for message in delivery["messages"]:
                 self._write(message)
                 self.count += 1
         except (OSError, KeyboardInterrupt) as error:
             failure = error
+        written, more = self.count - before, self._wanted(count_max) if failure is None else 0
         try:
-            self._ack(response, delivery_id, self.count - before)
+            return failure, self._ack(response, delivery["id"], written, more)
         except KeyboardInterrupt:
             with suppress(RequestError):
-                self._ack(response, delivery_id, self.count - before)
+                self._ack(response, delivery["id"], written, 0)
             raise
         except OSError as error:
-            return error
-        return failure
+            return error, {}
 
-    def _ack(self, response: HTTPResponse, delivery_id: str, count: int) -> None:
-        """Raises OSError if the file cannot be made durable."""
+    def _ack(self, response: HTTPResponse, delivery_id: str, count: int, more: int) -> Item:
+        """Returns the next line, which comes when the cluster has the ack.
+
+        Raises OSError if the file cannot be made durable.
+        """
         _sync_output()
+        answer: Item = {}
         try:
-            self._api.post(*self._path, delivery_id, body={"count": count})
-            json.loads(response.read())  # its last line comes when the cluster has the ack
+            self._api.post(*self._path, delivery_id, body={"count": count, "more": more})
+            answer = json.loads(next((line for line in response if not line.isspace()), b""))
         except (RequestError, OSError, HTTPException, ValueError) as error:
             if count:
                 raise RequestError(
                     f"the node has not confirmed the ack, so the queue may still have {format_count(count, 'message')} "
                     f"from the end of the output: {error}"
                 ) from None
+        return answer
 
 
 def _sync_output() -> None:

@@ -5,6 +5,7 @@ import io
 import json
 import sys
 from typing import Any
+from unittest.mock import create_autospec
 
 import pytest
 
@@ -96,6 +97,28 @@ def test_taken_messages_are_one_list_of_json(capsys: pytest.CaptureFixture[str])
     for count, expected in (("3", JOBS[:3]), ("100", JOBS[3:]), ("1", [])):
         assert main(["get", "jobs", "--ack", "--json", "--count", count]) == 0
         assert [each["payload"] for each in json.loads(capsys.readouterr().out)] == expected
+
+
+@pytest.mark.usefixtures("served")
+def test_queue_that_gives_one_message_at_a_time_needs_no_response_for_each(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    fill(KINDS["ordered"])
+    capsys.readouterr()
+    monkeypatch.setattr(
+        ApiClient, "stream", stream := create_autospec(ApiClient.stream, side_effect=ApiClient.stream)
+    )
+    assert main(["consume", "jobs", "--count", "9"]) == 0
+    assert (capsys.readouterr().out.splitlines(), untouched_jobs()) == (JOBS[:9], JOBS[9:])
+    assert stream.call_count == 3  # the first two ask for one message, and get all that they have asked for
+
+
+@pytest.mark.usefixtures("served")
+def test_paused_queue_is_not_called_empty(capsys: pytest.CaptureFixture[str]) -> None:
+    fill({})
+    assert main(["queues", "pause", "jobs"]) == 0
+    assert main(["get", "jobs", "--ack"]) == 0
+    assert "jobs has ready messages" in capsys.readouterr().err
 
 
 def test_only_its_user_acknowledges_a_delivery(served: ApiDriver) -> None:

@@ -113,7 +113,15 @@ def _get(api: ApiClient, options: argparse.Namespace) -> None:
             for message in messages:
                 write(message)
             shown = len(messages)
-    if not shown and not options.json:
+    if shown or options.json:
+        return
+    if options.ack and api.get("queues", vhost, options.queue, columns="messages_ready").get(
+        "messages_ready"
+    ):
+        print_note(
+            f"{options.queue} has ready messages, but gave none: a pause or a limit may hold them back"
+        )
+    else:
         print_note(f"no message is ready in {options.queue}")
 
 

@@ -52,6 +52,10 @@ class FetchedMessage(NamedTuple):
     remaining: int
     delivery: tuple[int, int, int]
 
+    @property
+    def size_bytes(self) -> int:
+        return len(self.record.header) + len(self.record.body)
+
 
 class QueueClient(InternalClient):
     """Its methods raise AmqpError. `accept` is `Listener.accept`, and `options` has the bounds of sizes."""
@@ -136,7 +140,7 @@ class QueueClient(InternalClient):
         messages: list[FetchedMessage] = []
         while len(messages) < count and bytes_max > 0 and (message := await self.get(queue)) is not None:
             messages.append(message)
-            bytes_max -= len(message.record.header) + len(message.record.body)
+            bytes_max -= message.size_bytes
         return messages
 
     def settle(self, deliveries: Deliveries, outcome: Disposition) -> None:
