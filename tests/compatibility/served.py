@@ -77,6 +77,7 @@ QUERIES = (
     *("/api/queues/{vhost}/tasks", "/api/queues/{vhost}/tasks/keys"),
 )
 ENDLESS = ("/api/news", "/api/watch")
+BINARY = "/api/queues/{vhost}/{queue}/dump"
 TYPES = {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}
 WAIT_S_MAX = 60.0
 
@@ -118,7 +119,7 @@ class Served:
         of_streams = names | {"queue": "sales", "connection": next(iter(streamed), "-")}
         asked = {f"/api{route}": None for route, methods in self._routes.items() if "get" in methods}
         for route, body in (asked | QUESTIONS | dict.fromkeys(QUERIES)).items():
-            if route not in (*ENDLESS, "/api/openapi.json"):
+            if route not in (*ENDLESS, BINARY, "/api/openapi.json"):
                 path = _path(route, of_streams if route.startswith("/api/stream/") else names)
                 yield from _fields(f"{'POST' if body else 'GET'} {route}", _ask(self._node, path, body))
 
