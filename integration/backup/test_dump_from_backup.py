@@ -2,6 +2,7 @@
 
 import json
 import random
+import shlex
 from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +13,7 @@ from pika.adapters.blocking_connection import BlockingChannel
 
 from integration.backup.commands import api_url, channel_of, succeed, warren
 from integration.harness import Cluster, Node
+from tests.docs.manual import find_block
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -125,8 +127,10 @@ def test_an_older_backup_can_be_chosen(past: Past) -> None:
     assert succeed("dump", "moved", "-", *past.options, "--backup", older).count("\n") == 20
 
 
-def test_a_purged_queue_comes_back_byte_for_byte(tmp_path: Path) -> None:
-    target, file = tmp_path / "backups", tmp_path / "orders.jsonl"
+def test_a_purged_queue_comes_back_byte_for_byte(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = find_block("docs/operations/backup.md", "warren load orders.jsonl --to orders")
+    target = tmp_path / "backups"
+    monkeypatch.chdir(tmp_path)
     with Cluster(tmp_path / "cluster", nodes=1) as cluster, channel_of(cluster.nodes[0].url) as channel:
         url = {"WARREN_URL": api_url(cluster.nodes[0])}
         channel.queue_declare("orders", durable=True)
@@ -138,8 +142,8 @@ def test_a_purged_queue_comes_back_byte_for_byte(tmp_path: Path) -> None:
             channel.basic_publish("", "orders", body, properties)
         succeed("backup", target, variables=url)
         channel.queue_purge("orders")
-        succeed("dump", "orders", file, "--from-backup", target)
-        succeed("load", file, "--to", "orders", variables=url)
+        for step in steps.splitlines():
+            succeed(*shlex.split(step)[1:], variables=url)
         got = [channel.basic_get("orders", auto_ack=True) for _ in bodies]
         assert [(head.encode(), body) for _, head, body in got] == [
             (properties.encode(), body) for body in bodies
