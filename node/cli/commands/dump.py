@@ -60,7 +60,8 @@ def _dump_from_backup(options: argparse.Namespace) -> int:
     # Imported here, so that a dump of a running cluster does not load the broker and the S3 client.
     from node.cli.dumps.from_backup import dump_from_backup  # noqa: PLC0415
 
-    dump_from_backup(options)
+    query = _query_of(options)
+    dump_from_backup(options, query, adds_delayed=_adds_delayed(query))
     return 0
 
 
@@ -87,9 +88,9 @@ class _Source:
         self.unreadable = 0
 
     def pages(self) -> Iterator[list[DumpedMessage]]:
-        query = query_of(self._options)
+        query = _query_of(self._options)
         is_stream = self._api.get(*self._path, columns="type")["type"] == "stream"
-        if is_stream and adds_delayed(query):
+        if is_stream and _adds_delayed(query):
             return self._stream_pages(query)
         return self._read(query)
 
@@ -143,12 +144,12 @@ class _Source:
             ) from None
 
 
-def query_of(options: argparse.Namespace) -> dict[str, Any]:
+def _query_of(options: argparse.Namespace) -> dict[str, Any]:
     """The parameters of `.../messages`."""
     return filters_of(options) | starts_of(options)
 
 
-def adds_delayed(query: Mapping[str, Any]) -> bool:
+def _adds_delayed(query: Mapping[str, Any]) -> bool:
     """Whether the dump of a stream has its delayed messages too, behind those that the query finds."""
     return query.keys().isdisjoint(("state", "ids", "position", "offset", "since_ms"))
 

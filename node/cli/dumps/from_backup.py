@@ -2,7 +2,7 @@
 
 import argparse
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import closing
 from typing import Any
 
@@ -13,13 +13,13 @@ from node.backup.selection import Selection
 from node.backup.stored_queue import StoredQueue, find_queue
 from node.cli.backup_keys import read_identities
 from node.cli.backups import choose_manifest, explain_unreadable, format_size, open_target_with_notes
-from node.cli.commands.dump import adds_delayed, query_of
 from node.cli.dumps.writer import DumpWriter
 from node.cli.output import print_note, printable
 from node.cli.progress_line import ProgressLine
 
 
-def dump_from_backup(options: argparse.Namespace) -> None:
+def dump_from_backup(options: argparse.Namespace, query: Mapping[str, Any], *, adds_delayed: bool) -> None:
+    """`adds_delayed`: the delayed messages of a stream follow those that the query finds."""
     with DumpWriter(options.file, may_replace=options.force) as writer:
         identities = read_identities(options.identity)
         catalog = Catalog(open_target_with_notes(options.from_backup))
@@ -31,19 +31,17 @@ def dump_from_backup(options: argparse.Namespace) -> None:
             record = find_queue(reader, manifest, vhost=options.vhost or "/", name=options.queue)
             with closing(StoredQueue(reader, manifest, record, writer.directory)) as queue:
                 selection = Selection(queue, record)
-                for query in _queries(options, is_stream=record.settings.is_stream):
+                queries = [query]
+                if record.settings.is_stream and adds_delayed:
+                    queries.append({**query, "state": "delayed"})
+                for each in queries:
                     left = (options.count or sys.maxsize) - writer.count
-                    with closing(selection.pages(query, left)) as pages:
+                    with closing(selection.pages(each, left)) as pages:
                         for page in pages:
                             writer.write(page)
                             progress.show()
         print_note(f"read backup {manifest.id} of cluster {printable(manifest.cluster_name)}")
         writer.finish(unreadable=selection.unreadable)
-
-
-def _queries(options: argparse.Namespace, *, is_stream: bool) -> Iterable[Mapping[str, Any]]:
-    query = query_of(options)
-    return [query, {**query, "state": "delayed"}] if is_stream and adds_delayed(query) else [query]
 
 
 class _Progress:
