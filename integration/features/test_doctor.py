@@ -49,7 +49,7 @@ def follow_advice(node: Node) -> None:
         if not commands:
             return
         for command in dict.fromkeys(commands):
-            warren(node, command.removeprefix("warren "))
+            warren(node, command.removeprefix("warren ").replace(" --dry-run", ""))
     raise AssertionError(f"the advice does not end: {commands}")
 
 

@@ -49,7 +49,7 @@ def findings(api: ApiDriver) -> list[dict[str, Any]]:
 
 def follow(api: ApiDriver) -> None:
     for command in [line for each in findings(api) for line in each["commands"]]:
-        assert main(shlex.split(command)[1:]) == 0, command
+        assert main(shlex.split(command.replace(" --dry-run", ""))[1:]) == 0, command
     assert findings(api) == []
 
 
@@ -77,6 +77,22 @@ def test_advice_keeps_each_setting_and_each_route(served: ApiDriver, seed: int) 
             assert target == arguments.get("x-dead-letter-routing-key"), name
         elif target is not None:
             assert not after[target].keys() & {"x-message-ttl", "x-max-length", "x-delivery-limit"}, name
+
+
+def test_command_for_a_stream_changes_nothing_as_it_is_printed(served: ApiDriver) -> None:
+    declare(served, "events", {"x-queue-type": "stream"})
+    ((command,),) = [each["commands"] for each in findings(served)]
+    assert main(shlex.split(command)[1:]) == 0
+    assert "x-max-age" not in in_force(served)["events"]
+
+
+def test_queue_for_dead_letters_has_a_bound_at_which_it_drops_none(served: ApiDriver) -> None:
+    for name in ("mail", "later"):
+        declare(served, name)
+        follow(served)
+    after = in_force(served)
+    assert after["dead-letters"] == {"x-max-length-bytes": 1 << 30, "x-overflow": "reject-publish"}
+    assert after["later"]["x-dead-letter-routing-key"] == "dead-letters"
 
 
 def test_queue_that_is_declared_later_is_left_alone(served: ApiDriver) -> None:

@@ -17,6 +17,11 @@ _PREVIEW: Final = (
     "Choose your own values, and look at the effect with --dry-run first. "
     "These commands change only the queues that they name:"
 )
+_PREVIEW_OF_AGE: Final = (
+    "It deletes all older messages at once, so these commands change nothing. "
+    "They warn if a stream has such messages, and tell the age of the oldest. "
+    "Choose your own value, and then run them without --dry-run:"
+)
 
 
 def check_confirms(evidence: Evidence) -> Iterator[Result]:
@@ -56,15 +61,15 @@ def check_redelivery(evidence: Evidence) -> Iterator[Result]:
 
 
 def check_streams(evidence: Evidence) -> Iterator[Result]:
-    yield from _lack(evidence, MAX_AGE, "Streams without a limit of age or size")
+    yield from _lack(evidence, MAX_AGE, "Streams without a limit of age or size", _PREVIEW_OF_AGE)
 
 
-def _lack(evidence: Evidence, key: str, title: str) -> Iterator[Finding]:
+def _lack(evidence: Evidence, key: str, title: str, lead: str = _PREVIEW) -> Iterator[Finding]:
     if queues := evidence.queues.lacking.get(key):
         names = [in_vhost(each.name, each.vhost) for each in islice(queues, EXAMPLES_MAX)]
         remedy, commands = f"Set {key} in the one policy that applies to each.", evidence.queues.commands[key]
         yield Finding(
             f"{title}: {list_some(names, len(queues))}.",
-            f"{remedy} {_PREVIEW}" if commands else remedy,
+            f"{remedy} {lead}" if commands else remedy,
             commands=commands,
         )

@@ -106,12 +106,13 @@ def commands_to_set(record: QueueRecord, key: str, value: Any) -> tuple[list[str
     return [], record
 
 
-def policy_command(policy: Policy) -> str:
+def policy_command(policy: Policy, *, is_preview: bool = False) -> str:
     """Empty if it cannot be typed."""
     options = [
         *(["--priority", str(policy.priority)] if policy.priority else []),
         *(["--apply-to", policy.apply_to] if policy.apply_to != "all" else []),
         *(["--operator"] if policy.is_operator else []),
+        *(["--dry-run"] if is_preview else []),
     ]
     names = policy.name, policy.pattern or ".*"  # the command refuses an empty pattern
     return warren_command(
