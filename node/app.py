@@ -307,7 +307,9 @@ class Node:
         )
 
     def _build_resource_alarms(self) -> None:
-        self._memory_holders = MemoryHolders(self._view, root=self, program_bytes=self._baseline_rss_bytes)
+        self._memory_holders = MemoryHolders(
+            self._view, root=self, program_bytes=self._baseline_rss_bytes, links=self._links.manager.rows
+        )
         context = self._core.frontend.context
         admission = self._payload_admission = Admission(
             lambda: context.memory.own_room.budget_bytes // 2 - self._writer.unwritten_bytes,

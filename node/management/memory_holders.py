@@ -2,11 +2,13 @@
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Container, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from cluster.types import Query
+from node.command_line import warren_command
 from node.control.memory_survey import Survey
 from node.management.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
@@ -35,7 +37,7 @@ LABELS_AND_ADVICE: Final = {
     Holder.MESSAGE_INDEX: ("the index of messages", "consume or purge messages, or truncate streams"),
     Holder.DELAYED_MESSAGES: (
         "delayed messages and retries",
-        "wait until they are due, or delete them with `warren remove --state delayed --all`",
+        "wait until they are due, or delete them",
     ),
     Holder.DEAD_LETTERS: (
         "dead letters that wait for their targets",
@@ -43,27 +45,36 @@ LABELS_AND_ADVICE: Final = {
     ),
     Holder.ACKED_MESSAGES: (
         "acknowledged messages that are kept for replay",
-        "drop them with `warren replay --drop`",
+        "drop them",
     ),
     Holder.KEY_RATES: (
         "keys that have used their delivery rate",
-        "raise x-key-delivery-rate with `warren queues change` or in its policy, which resets the rates of all keys",
+        "raise x-key-delivery-rate, which resets the rates of all keys, in its policy or",
     ),
     Holder.UNACKED_MESSAGES: (
         "unacknowledged messages",
         "lower the prefetch of their consumers, or close these",
     ),
     Holder.CONSUMERS: ("consumers", "cancel consumers, or close their connections"),
-    Holder.DEDUP_IDS: ("deduplication ids", "drop the ids with `warren queues forget-ids --all`"),
-    Holder.STORED_OFFSETS: ("stored offsets", "drop unused offsets with `warren streams forget-offsets`"),
+    Holder.DEDUP_IDS: ("deduplication ids", "drop the ids, after which a resent message is stored again,"),
+    Holder.STORED_OFFSETS: (
+        "stored offsets",
+        "drop the offsets of readers that have been away for a TIME such as 7d",
+    ),
     Holder.PUBLISHER_NAMES: (
         "names of publishers",
-        "drop unused names with `warren streams forget-publishers`",
+        "drop the names of publishers that have been away for a TIME such as 7d",
     ),
-    Holder.SUBSCRIBERS: ("MQTT sessions and subscriptions", "delete sessions with `warren mqtt delete`"),
+    Holder.SUBSCRIBERS: (
+        "MQTT sessions and subscriptions",
+        (
+            "find the clients that will not return with `warren mqtt sessions`, "
+            "and delete each session and its messages with `warren mqtt delete session CLIENT`"
+        ),
+    ),
     Holder.RETAINED_MESSAGES: (
         "retained MQTT messages",
-        "delete retained messages with `warren mqtt delete`",
+        "find the unused ones with `warren mqtt retained`, and delete each with `warren mqtt delete retained TOPIC`",
     ),
     Holder.BINDINGS: ("exchanges and bindings", "delete unused exchanges and bindings"),
     Holder.DEFINITIONS: (
@@ -74,14 +85,17 @@ LABELS_AND_ADVICE: Final = {
         "audit records",
         "make sure that all shards have a leader, so that the records are stored",
     ),
-    Holder.CONNECTIONS: ("connections and channels", "close connections with `warren connections close`"),
+    Holder.CONNECTIONS: (
+        "connections and channels",
+        "find the unused ones with `warren connections`, and close each with `warren connections close NAME`",
+    ),
     Holder.TRANSACTIONS: ("open transactions", "commit the transactions, or close their connections"),
     Holder.PUBLISHING: ("messages that are being published", "wait until these messages are stored"),
     Holder.OUTPUT: ("output that clients have not read", "close the connections that do not read"),
     Holder.ROUTES: ("cached routes", "use fewer routing keys, and delete unused exchanges"),
     Holder.STATISTICS: ("statistics", "delete unused queues and exchanges, or close connections"),
     Holder.TIMELINES: ("trace records", "trace fewer messages, and restart the node to drop its records"),
-    Holder.LINKS: ("links and their messages", "pause links with `warren links pause`"),
+    Holder.LINKS: ("links and their messages", "pause links, whose messages then wait at their sources,"),
     Holder.LOG: (
         "log entries in caches and on their way",
         "wait until the disk and the other nodes have them",
@@ -89,10 +103,23 @@ LABELS_AND_ADVICE: Final = {
     Holder.COPIES: ("snapshots, backups and moving queues", "wait until these copies are complete"),
     Holder.OTHER: ("other state", "restart the node"),
 }
-"""The name of each holder, and what frees its memory."""
+"""The name of each holder, and what frees its memory. `_COMMANDS` continues some of these texts."""
+_COMMANDS: Final[dict[Holder, Callable[..., str]]] = {
+    Holder.DELAYED_MESSAGES: partial(warren_command, "remove --state delayed --all"),
+    Holder.ACKED_MESSAGES: partial(warren_command, "replay --drop"),
+    Holder.KEY_RATES: partial(warren_command, "queues change", values={"x-key-delivery-rate": "RATE"}),
+    Holder.DEDUP_IDS: partial(warren_command, "queues forget-ids"),
+    Holder.STORED_OFFSETS: partial(warren_command, "streams forget-offsets --before TIME"),
+    Holder.PUBLISHER_NAMES: partial(warren_command, "streams forget-publishers --before TIME"),
+    Holder.LINKS: partial(warren_command, "links pause"),
+}
+"""Each takes the name of one queue or link, and leaves all others alone."""
 GENERAL_ADVICE: Final = (
     "consume or purge messages, delete queues, close connections, or give the node more memory"
 )
+
+LinkRows = Callable[[], Iterable[Mapping[str, Any]]]
+"""Returns the links of this process, as in `/api/links`."""
 
 
 class MemoryUse(Query, about="memory"):
@@ -117,6 +144,18 @@ class HolderUsage(NamedTuple):
         where = f"queue {self.queue[:NAME_SIZE_MAX]!r} of vhost {self.vhost[:NAME_SIZE_MAX]!r}"
         text += f", {self.queue_bytes * 100 // self.bytes} % of it in "
         return text + mention("queue", where, vhost=self.vhost, name=self.queue) + ")"
+
+    def remedy(self, links: LinkRows) -> Text:
+        """Like `advice`, which any reader may see, but with the command for the queue or link that holds most."""
+        if (command := _COMMANDS.get(self.holder)) is None:
+            return Text(self.advice)
+        kind, vhost, name = "queue", self.vhost, self.queue
+        if self.holder is Holder.LINKS and (link := _most_blocked(links())) is not None:
+            kind, vhost, name = "link", link["vhost"], link["parameter"]
+        if vhost is None or name is None or not (line := command(name, vhost=vhost)):
+            return Text(self.advice)
+        lead = LABELS_AND_ADVICE[self.holder][1]
+        return f"{lead} with " + mention(kind, f"`{line}`", vhost=vhost, name=name)
 
 
 class MemoryStatus(NamedTuple):
@@ -144,8 +183,8 @@ class MemoryStatus(NamedTuple):
             if each.bytes * LISTED_SIZE_RATIO_MAX >= self.holders[0].bytes
         ]
 
-    def alarm(self, shortage: str) -> Finding:
-        return Finding(f"{shortage}; most is held by " + self.holders_text() + ";", self.advice())
+    def alarm(self, shortage: str, links: LinkRows = tuple) -> Finding:
+        return Finding(f"{shortage}; most is held by " + self.holders_text() + ";", self.advice(links))
 
     def holders_text(self) -> Text:
         """It follows "most is held by"."""
@@ -155,14 +194,14 @@ class MemoryStatus(NamedTuple):
         )
         return join_with_commas([each.describe() for each in self.largest]) + f"; {rest}"
 
-    def advice(self) -> str:
-        advice = [each.advice for each in self.largest]
+    def advice(self, links: LinkRows = tuple) -> Text:
+        advice: list[Text | str] = [each.remedy(links) for each in self.largest]
         if self.unexplained_bytes > self.holders[0].bytes:
             advice.append("restart the node to free what is unexplained")
         if self.freed_bytes > self.holders[0].bytes:
             freed = _format_mib(self.freed_bytes)
             advice.append(f"if the alarm stays, restart the node: Python keeps {freed} that were freed")
-        return f"{'; '.join(advice)}; or give the node more memory"
+        return sum([Text() + each + "; " for each in advice], Text()) + "or give the node more memory"
 
 
 class MemoryHolders:
@@ -175,7 +214,10 @@ class MemoryHolders:
         last: the newest survey that is complete.
     """
 
-    def __init__(self, view: NodeView, *, root: object = None, program_bytes: int = 0) -> None:
+    def __init__(
+        self, view: NodeView, *, root: object = None, program_bytes: int = 0, links: LinkRows = tuple
+    ) -> None:
+        self._links = links
         self._view, self._root, self._program_bytes = view, root or view, program_bytes
         self._task: asyncio.Task[None] | None = None
         self._surveyed_at_s = self._survey_due_s = 0.0
@@ -241,7 +283,7 @@ class MemoryHolders:
         if self.last is None:
             problem = f"{shortage}; the node is still counting what holds it, see `warren status --all`;"
             return Finding(problem, GENERAL_ADVICE)
-        return self.last.alarm(shortage)
+        return self.last.alarm(shortage, self._links)
 
     def recent(self) -> Text:
         """What holds most, by the last survey."""
@@ -311,11 +353,23 @@ def summarize(
     )
 
 
+def general_advice(holder: Holder) -> str:
+    """What frees a holder. It names no queue or link."""
+    advice = LABELS_AND_ADVICE[holder][1]
+    return f"{advice} with `{_COMMANDS[holder]('NAME')}`" if holder in _COMMANDS else advice
+
+
 def _holder_usage(view: NodeView, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> HolderUsage:
-    name, advice = LABELS_AND_ADVICE[holder]
+    name, advice = LABELS_AND_ADVICE[holder][0], general_advice(holder)
     if (record := view.metadata.topology.queue_by_uid(uid)) is None:
         return HolderUsage(holder, name, size_bytes, advice)
     return HolderUsage(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
+
+
+def _most_blocked(links: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+    """Of the links that hold messages. One that flows holds them only for a moment."""
+    holding = [each for each in links if each["pending"]]
+    return max(holding, key=lambda each: (each["stalled_s"], each["pending"]), default=None)
 
 
 def without_other_vhosts(rows: Iterable[dict[str, Any]], vhosts: Container[str]) -> list[dict[str, Any]]:

@@ -18,6 +18,7 @@ from node.management.memory_holders import (
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.sizes import Holder
+from tests.management.advice_texts import commands_in
 from tests.management.api.client import ApiDriver
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -62,22 +63,41 @@ def test_alarm_names_the_largest_holders_and_ends_with_their_advice(api: ApiDriv
     holders = MemoryHolders(api.view)
     assert holders.alarm("low").text.full.endswith(GENERAL_ADVICE)
     shares = [
-        HolderUsage(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop them", "/", "jobs", 15 * MIB),
+        HolderUsage(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop any", "/", "jobs", 15 * MIB),
         HolderUsage(Holder.QUEUES, "queues", 7 * MIB, "delete them"),
         HolderUsage(Holder.LINKS, "links", MIB, "pause them"),
     ]
     holders.last = MemoryStatus("n1", 150 * MIB, 70 * MIB, 0, 12 * MIB, shares)
     assert holders.alarm("low").text.full == (
         "low; most is held by ids (60 MiB, 25 % of it in queue 'jobs' of vhost '/'), queues (7.0 MiB); "
-        "the program takes 70 MiB, and 12 MiB are unexplained; drop them; delete them; or give the node more memory"
+        "the program takes 70 MiB, and 12 MiB are unexplained; "
+        "drop the ids, after which a resent message is stored again, with `warren queues forget-ids jobs`; "
+        "delete them; or give the node more memory"
     )
+
+
+def test_command_is_shown_only_with_its_vhost() -> None:
+    links = [
+        {"vhost": "shop", "parameter": name, "pending": pending, "stalled_s": stalled_s}
+        for name, pending, stalled_s in (("busy", 900, 0), ("secret", 5, 30), ("idle", 0, 99))
+    ]
+    holders = [
+        HolderUsage(Holder.DEDUP_IDS, "ids", MIB, "", "shop", "secret", MIB),
+        HolderUsage(Holder.LINKS, "links", MIB, ""),
+    ]
+    text = MemoryStatus("n1", 0, 0, 0, 0, holders).alarm("low", lambda: links).text
+    assert commands_in(text.render(["shop"])) == [
+        "queues forget-ids --vhost=shop secret",
+        "links pause --vhost=shop secret",
+    ]
+    assert not re.search("secret|shop", text.render(["/"]))
 
 
 def test_advice_names_freed_memory_only_if_it_exceeds_each_holder():
     holders = [HolderUsage(Holder.CONNECTIONS, "connections", 23 * MIB, "close them")]
     status = MemoryStatus("n1", 240 * MIB, 80 * MIB, 86 * MIB, 0, holders)
-    assert "restart the node: Python keeps 86 MiB that were freed" in status.advice()
-    assert "restart" not in status._replace(freed_bytes=20 * MIB).advice()
+    assert "restart the node: Python keeps 86 MiB that were freed" in status.advice().full
+    assert "restart" not in status._replace(freed_bytes=20 * MIB).advice().full
 
 
 def test_status_lists_the_holders_and_what_is_unexplained(
@@ -119,7 +139,7 @@ def test_each_holder_has_advice_that_the_manual_knows() -> None:
     )
     assert [each for each in Holder if f"`{each}`" not in manual] == []
     named = re.findall(
-        r"`(warren [a-z -]+?)(?: --.*)?`", "\n".join(advice for _, advice in LABELS_AND_ADVICE.values())
+        r"`(warren [a-z -]+?)(?: \w+ [A-Z]+)?`", "\n".join(advice for _, advice in LABELS_AND_ADVICE.values())
     )
     assert named
     assert [each for each in named if f"# {each}\n" not in commands] == []

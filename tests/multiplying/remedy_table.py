@@ -137,8 +137,8 @@ def _of_messages() -> Iterator[Remedy]:
         Holder.DEDUP_IDS,
         "ids",
         partial(_publish, id_header="x-dedup-id"),
-        "forget-ids --all",
-        _request("DELETE", "dedup-ids"),
+        "forget-ids",
+        _request("DELETE", "dedup-ids/%2F/q"),
     )
 
 

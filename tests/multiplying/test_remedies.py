@@ -8,7 +8,7 @@ from cluster.replication import compactor
 from cluster.replication.envelope import Health
 from node.broker.queues import machine
 from node.broker.queues.state import refcounts
-from node.management.memory_holders import LABELS_AND_ADVICE, MemoryHolders
+from node.management.memory_holders import MemoryHolders, general_advice
 from node.management.view.node import NodeView
 from node.session.flow_control.memory_guard import Room
 from node.sizes import Holder
@@ -30,7 +30,7 @@ def surveyed(site: Site) -> Counter[Holder]:
 
 def test_each_holder_has_a_remedy_that_follows_its_advice() -> None:
     assert {each.holder for each in remedies()} == set(Holder)
-    assert [each.words for each in remedies() if each.words not in LABELS_AND_ADVICE[each.holder][1]] == []
+    assert [each.words for each in remedies() if each.words not in general_advice(each.holder)] == []
 
 
 @pytest.mark.parametrize(

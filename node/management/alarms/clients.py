@@ -112,7 +112,8 @@ def check_evicted_sessions(context: AlarmContext) -> Iterator[Finding]:
         "to avert the disk alarm, Warren has ended MQTT sessions that were away or far behind, with their messages: "
         + join_with_commas(names)
         + ";",
-        "add disk space, or delete the sessions of clients that will not return with `warren mqtt delete session`; "
+        "add disk space, or find the clients that will not return with `warren mqtt sessions`, "
+        "and delete each session with `warren mqtt delete session CLIENT`; "
         "this alarm ends an hour after the last one",
     )
 

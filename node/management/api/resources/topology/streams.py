@@ -189,7 +189,8 @@ async def _query_name_rows(
     if len(rows) > count_max:
         raise errors.bad_request(
             f"the node has no memory to list more than {count_max} names: ask for one reader or an unsorted page, "
-            "or drop unused names with `warren streams forget-offsets` or `forget-publishers`"
+            "or drop unused names with `warren streams forget-offsets STREAM --before TIME`, "
+            "or likewise with `forget-publishers`"
         )
     return rows
 
