@@ -51,9 +51,13 @@ class ClusterInUse(MqttCluster):
         *,
         nodes: int,
         has_links: bool = True,
+        patch: str = "",
     ) -> None:
+        """`patch` is Python that each node runs before it starts."""
         super().__init__(directory, {"shards": 2, **(settings or {})}, nodes=nodes, is_relayed=False)
         self._has_links = has_links
+        for node in self.nodes if patch else ():
+            node.program = ("-c", f"{patch}\nimport runpy; runpy.run_module('node', run_name='__main__')")
 
     @property
     def node(self) -> Node:

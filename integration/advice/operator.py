@@ -3,6 +3,7 @@
 import functools
 import os
 import shlex
+import signal
 import subprocess
 import sys
 from collections import Counter
@@ -36,7 +37,7 @@ class Operator:
     @contextmanager
     def start(self, command: str, *, until: str) -> Iterator[str]:
         """For a command that does not end by itself. Yields what it has printed when `until` has come."""
-        output = self.home / f"{command.split(maxsplit=1)[0]}.log"
+        output = self.home / f"started-{len(list(self.home.glob('started-*')))}.log"
         with output.open("w") as log:
             process = fork_server.start(
                 split_by_shell(command, self.variables), log, log, variables=self.variables
@@ -48,6 +49,18 @@ class Operator:
         finally:
             process.terminate()
             process.wait(END_S_MAX)
+
+    def interrupt(self, command: str, *, at: str) -> str:
+        """Press Ctrl-C when the command has printed `at`. Returns all that it prints."""
+        output = self.home / "interrupted.log"
+        with output.open("w") as log:
+            words = split_by_shell(command, self.variables)
+            process = fork_server.start(words, log, log, variables=self.variables)
+        has_come = wait_for(lambda: at in output.read_text(), READY_S_MAX)
+        process.send_signal(signal.SIGINT)
+        process.wait(END_S_MAX)
+        assert has_come, output.read_text()
+        return output.read_text()
 
     def run_in_terminal(self, command: str, *, typed: str = "") -> tuple[int, str]:
         """The exit code, and what the terminal has shown."""

@@ -12,7 +12,7 @@ import pytest
 
 from integration.advice.in_use import EVERYTHING, LOGIN, ClusterInUse
 from integration.advice.operator import Operator, follows, url_of
-from integration.harness import READY_S_MAX, claim_ports, wait_for
+from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
 from integration.mqtt.device import Device
 from node.storage.pid_file import read_pid
 from tests.management.advice_table import COMPLETIONS
@@ -40,6 +40,8 @@ def test_doctor_gives_queues_what_they_lack(operator: Operator) -> None:
     before, printed = settings_of_queues(operator), operator.doctor(*QUEUE_ITEMS)
     for command in operator.take(printed, "{}"):
         operator.run(command)
+        if "--dry-run" in command:
+            operator.run(command.replace(" --dry-run", ""))
     assert operator.doctor(*QUEUE_ITEMS) == ""
     after = settings_of_queues(operator)
     assert [name for name in before if not before[name].items() <= after[name].items()] == []
@@ -116,6 +118,39 @@ def test_backups(operator: Operator) -> None:
         operator.fail("backup prune"), "backup delete", TARGET=target, ID=json.loads(listed)[0]["id"]
     )
     assert len(json.loads(operator.run(f"backup list {target} --json"))) == 1
+
+
+@pytest.mark.long
+@follows("node/backup/take.py: backup list", "node/backup/take.py: backup delete")
+def test_backup_of_another_cluster_is_deleted_by_hand(operator: Operator) -> None:
+    target = operator.home / "backups"
+    with Cluster(operator.home / "other", nodes=1, settings={"shards": 1}, is_relayed=False) as other:
+        operator.run(f"backup {target}", WARREN_URL=url_of(other.nodes[0]))
+    (foreign,) = json.loads(operator.run(f"backup list {target} --json"))
+    printed = operator.run(f"backup {target} --keep 1")
+    assert foreign["id"] in operator.follow(printed, "backup list", str(target))
+    operator.follow(printed, "backup delete", f"{target} --backup {foreign['id']}")
+    assert "another cluster" not in operator.run(f"backup {target} --keep 1")
+    operator.run(f"backup verify {target}")
+
+
+@follows("node/management/effects/settings.py: queues change")
+def test_dormant_argument_is_switched_on(operator: Operator) -> None:
+    queue = {"name": "old", "vhost": "/", "durable": True, "arguments": {"x-delivery-rate": "9/s"}}
+    export = {"product_name": "Warren", "product_version": "1.0.0", "queues": [queue]}
+    operator.cluster.node.api("POST", "definitions", export)
+    operator.follow(operator.run("queues show old"), "queues change", "old x-delivery-rate=9/s")
+    assert "dormant" not in operator.run("queues show old")
+
+
+@follows("node/cli/commands/message_ops.py: move")
+def test_what_a_redrive_leaves_is_moved(operator: Operator) -> None:
+    for name in ("failed", "rescued"):
+        operator.cluster.declare(name)
+    operator.run("publish failed stray")
+    operator.follow(operator.run("redrive failed --all", succeeds=None), "move", "failed --to rescued --all")
+    assert "warren move" not in operator.run("redrive failed --all", succeeds=None)
+    assert "stray" in operator.run("get rescued --ack")
 
 
 @follows(
@@ -250,6 +285,7 @@ def test_mistyped_command_is_named(operator: Operator) -> None:
     assert "orders" in operator.follow(operator.fail("qeues"), "queues")
 
 
+@pytest.mark.long
 @follows(
     "node/cli/dev/command.py: dev",
     "node/cli/dev/welcome.py: queues declare hello",
@@ -274,6 +310,34 @@ def test_development_cluster(operator: Operator) -> None:
             operator.follow(welcome, "publish")
 
 
+@pytest.mark.long
+@follows(
+    "node/cli/dev/welcome.py: queues declare hello --url {}",
+    "node/cli/dev/welcome.py: publish hello hi --url {}",
+    "node/cli/dev/welcome.py: standby status",
+    "node/cli/dev/welcome.py: standby promote",
+    "node/cli/dev/welcome.py: get hello --ack",
+    "node/cli/dev/welcome.py: {} --url http://{}",
+)
+def test_development_standby(operator: Operator) -> None:
+    operator.variables["WARREN_SHARDS"] = "2"
+    del operator.variables["WARREN_URL"]
+    lock, port = claim_ports(2)
+    east, west = (
+        f"dev --nodes 1 --data {name} --amqp-port {at} --http-port {at + 1000} --cluster-port {at + 2000}"
+        for name, at in (("east", port), ("west", port + 1))
+    )
+    standby = f"{west} --standby-of http://guest:guest@{HOST}:{port + 1000}"
+    with (
+        lock,
+        operator.start(east, until="Ctrl-C ends"),
+        operator.start(standby, until="Ctrl-C ends") as welcome,
+    ):
+        for start in ("queues declare", "publish", "standby status", "standby promote"):
+            operator.follow(welcome, start)
+        assert "hi" in operator.follow(welcome, "get")
+
+
 @pytest.fixture(scope="module")
 def spares(cluster: ClusterInUse) -> None:
     """What the commands of the table work on."""
@@ -286,6 +350,7 @@ def spares(cluster: ClusterInUse) -> None:
     cluster.node.api("PUT", "parameters/shovel/%2F/spare", {"value": shovel})
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("spares")
 @pytest.mark.parametrize("template", COMPLETIONS)
 def test_command_without_its_finding_runs_and_harms_nothing(operator: Operator, template: str) -> None:

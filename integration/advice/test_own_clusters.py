@@ -7,14 +7,16 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.advice.in_use import ClusterInUse
+from integration.advice.in_use import LOGIN, ClusterInUse
 from integration.advice.operator import Operator, follows, url_of
 from integration.harness import HOST, READY_S_MAX, wait_for
 from integration.helpers.disk_damage import flip_bodies, store_of
+from integration.mqtt.device import Device
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 SMALL_DISK = {"shards": 1, "store_size_bytes_max": "200MiB", "disk_free_bytes_min": "1MiB"}
+IMPATIENT = "from node.management.alarms import members; members.MOVE_WAITING_MS_MAX = 1_000"
 STANDBY = {"standby_interval_ms": 200, "standby_age_s_max": 2}
 
 
@@ -39,7 +41,7 @@ def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Pat
         yield standby
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 4}], indirect=True, ids=["four"])
 @follows(
@@ -86,7 +88,7 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     operator.await_end("few_replicas")
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
 @follows("node/management/alarms/replicas.py: recover")
 def test_message_is_damaged_on_all_nodes(operator: Operator) -> None:
@@ -129,6 +131,113 @@ def test_disk_alarm_frees_only_what_it_names(operator: Operator) -> None:
     cluster.restart(node)
     operator.follow(operator.await_alarm("disk", having="delayed"), "{}")
     operator.await_end("disk")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "cluster", [{"settings": SMALL_DISK | {"disk_free_bytes_min": "60MiB"}}], indirect=True, ids=["small"]
+)
+@follows(
+    "node/management/alarms/clients.py: mqtt sessions",
+    "node/management/alarms/clients.py: mqtt delete session CLIENT",
+)
+def test_session_that_would_be_evicted_next_is_deleted(operator: Operator) -> None:
+    """The alarm tells of what has happened, so it stays for its hour."""
+    node = operator.cluster.node
+    for name in ("camera", "scrapped"):
+        with Device(node, name, is_persistent=True, login=LOGIN) as device:
+            device.subscribe(name)
+    with Device(node, login=LOGIN) as publisher:
+        for _ in range(400):
+            publisher.publish("camera", bytes(500_000))
+    alarm = operator.await_alarm("sessions_evicted")
+    assert "scrapped" in operator.follow(alarm, "mqtt sessions")
+    operator.follow(alarm, "mqtt delete session", CLIENT="scrapped")
+    assert "scrapped" not in operator.run("mqtt sessions")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("cluster", [{"nodes": 4, "patch": IMPATIENT}], indirect=True, ids=["four"])
+@follows(
+    "node/management/alarms/members.py: nodes",
+    "node/management/alarms/members.py: queues move QUEUE --cancel",
+    "node/management/alarms/members.py: undrain {}",
+    "node/cli/commands/members.py: drain {}",
+    "node/cli/commands/members.py: undrain {}",
+)
+def test_moves_that_wait_for_a_node_are_cancelled_or_awaited(operator: Operator) -> None:
+    cluster = operator.cluster
+    cluster.wait_settled()
+    shard = cluster.group_of("backlog")
+    leaders = {cluster.wait_leader(group).name for group in (0, shard)}
+    away = next(node for node in cluster.nodes[1:] if node.name not in leaders)
+    leaving = next(node.name for node in reversed(cluster.nodes) if node is not away)
+    away.pause()  # a drain is refused once the others have noticed
+    cluster.node.api("POST", "cluster/drain", {"names": [leaving]})
+    away.kill()
+
+    interrupted = operator.interrupt(f"drain {leaving}", at="drain")
+    operator.follow(operator.await_alarm("move_stuck", having="undrain"), "undrain")
+    operator.await_end("move_stuck")
+    assert "stays a member" in operator.follow(interrupted, "undrain")
+
+    operator.run(f"queues move backlog --to-shard {shard % 2 + 1} --no-wait")
+    leader = cluster.wait_leader(shard)
+    alarm = operator.await_alarm("move_stuck", leader, having="--cancel")
+    assert "backlog" in operator.follow(alarm, "nodes")
+    operator.follow(alarm, "queues move", QUEUE="backlog")
+    assert wait_for(lambda: "--cancel" not in operator.alarm("move_stuck", leader), READY_S_MAX)
+    assert cluster.group_of("backlog") == shard
+
+    cluster.restart(away)
+    cluster.wait_settled()
+    assert f"{leaving} is no member" in operator.follow(interrupted, "drain")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "cluster", [{"nodes": 3, "settings": {"scrub_bytes_per_s_max": "4GiB"}}], indirect=True, ids=["three"]
+)
+@follows("node/management/scrubs.py: disks scrub")
+def test_clean_scrub_ends_the_alarm_of_one_that_has_repaired(operator: Operator) -> None:
+    cluster, node, mark = operator.cluster, operator.cluster.node, b"the one that decays"
+    cluster.declare("spare")
+    with cluster.channel() as channel:
+        channel.basic_publish("", "spare", body := mark.center(3000, b"."))
+    assert cluster.wait_caught_up(cluster.group_of("spare"), node)
+    node.stop()
+    cluster.restart(node)  # now LMDB has the message
+    assert flip_bodies(node, [mark])
+    assert "now repaired" in operator.run("disks scrub n1")
+    operator.follow(operator.await_alarm("scrub"), "disks scrub")
+    operator.await_end("scrub")
+    with cluster.channel() as channel:
+        assert channel.basic_get("spare", auto_ack=True)[2] == body
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "cluster", [{"settings": {"move_queues": False, "replicas": 2}}], indirect=True, ids=["by-hand"]
+)
+@follows(
+    "node/control/queue_moves/explanation.py: queues move",
+    "node/runtime/local_roster.py: replicas",
+)
+def test_commands_do_what_the_settings_do_not(operator: Operator) -> None:
+    cluster, node = operator.cluster, operator.cluster.node
+    for queue in ("backlog", "ledger", "jobs.wait"):
+        target = cluster.group_of(queue) % 2 + 1
+        operator.follow(operator.run("nodes"), "queues move", f"{queue} --to-shard {target}")
+        assert cluster.group_of(queue) == target
+    operator.run("replicas 1")
+    node.stop()
+    cluster.restart(node)
+    (warning,) = [line for line in node.log().splitlines() if "replicas = 2 has no effect" in line]
+    operator.follow(warning, "replicas", "2")
+    node.stop()
+    cluster.restart(node)
+    assert node.log().count("replicas = 2 has no effect") == 1
 
 
 @pytest.mark.parametrize("cluster", [{"has_links": False}], indirect=True, ids=["no-links"])
@@ -178,6 +287,7 @@ def test_switch_is_made_and_abandoned(operator: Operator, standby: ClusterInUse)
     operator.await_end("retired")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("standby", [3], indirect=True, ids=["three"])
 @follows(
     "node/runtime/standby/status.py: standby promote --force",

@@ -37,8 +37,14 @@ class Advice(NamedTuple):
 
     def is_source_of(self, printed: str, command: str) -> bool:
         """Whether a command in an output can have come from this string."""
-        is_same_text = re.search(_as_pattern(self.text), " ".join(printed.split())) is not None
-        return is_same_text and fits(self.command, command)
+        if not fits(self.command, command):
+            return False
+        rest = " ".join(printed.split())
+        for part in _fixed_parts(self.text):  # a pattern with many blanks would take seconds on a long output
+            if part not in rest:
+                return False
+            rest = rest[rest.index(part) + len(part) :]
+        return True
 
 
 def fits(template: str, command: str) -> bool:
@@ -98,5 +104,8 @@ def _text_of(node: ast.AST) -> str | None:
 
 
 def _as_pattern(template: str) -> str:
-    parts = re.split(rf" ?{re.escape(BLANK)}", " ".join(template.split()))
-    return ".*".join(map(re.escape, parts))
+    return ".*".join(map(re.escape, _fixed_parts(template)))
+
+
+def _fixed_parts(template: str) -> list[str]:
+    return re.split(rf" ?{re.escape(BLANK)}", " ".join(template.split()))
