@@ -10,10 +10,9 @@ from urllib.parse import quote
 import pika
 import pytest
 
-from integration.advice.in_use import EVERYTHING, LOGIN, ClusterInUse
+from integration.advice.in_use import LOGIN, ClusterInUse
 from integration.advice.operator import Operator, follows, url_of
 from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
-from integration.mqtt.device import Device
 from node.storage.pid_file import read_pid
 from tests.management.advice_table import COMPLETIONS
 
@@ -341,13 +340,9 @@ def test_development_standby(operator: Operator) -> None:
 @pytest.fixture(scope="module")
 def spares(cluster: ClusterInUse) -> None:
     """What the commands of the table work on."""
-    cluster.declare("spare", {"x-retain-acked": "1h", "x-fair-by": "routing-key"})
-    cluster.declare("spare.log", {"x-queue-type": "stream"})
+    for name in ("spare", "spare.other"):
+        cluster.declare(name)
     cluster.node.api("PUT", "users/spare", {"password": "secret", "tags": ""})
-    cluster.node.api("PUT", "permissions/%2F/spare", EVERYTHING)
-    Device(cluster.node, "spare", is_persistent=True, login=LOGIN).close()
-    shovel = {"src-uri": "amqp://", "src-queue": "spare.in", "dest-uri": "amqp://", "dest-queue": "spare"}
-    cluster.node.api("PUT", "parameters/shovel/%2F/spare", {"value": shovel})
 
 
 @pytest.mark.long
