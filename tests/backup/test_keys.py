@@ -192,7 +192,7 @@ def test_a_key_and_its_file_in_each_others_place(
         (("--recipient", "ssh-ed25519 AAAA"), "has an SSH key that is mistyped"),
         (("--recipient", IDENTITY), "for a file, use --recipients-file"),
         (("--recipient", f"age1{'q' * 52}5cu47z"), "has a placeholder, not a key"),
-        (("--recipient", ""), "--recipient has no public key"),
+        (("--recipient", ""), "--recipient is empty, so nothing was done"),
         ((), "WARREN_BACKUP_RECIPIENTS has no public key"),
         (("--recipient", PUBLIC, "--no-encryption"), "--no-encryption: leave it out"),
     ],
