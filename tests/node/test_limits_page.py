@@ -22,6 +22,7 @@ CONSTANTS = {
         "`x-dedup-id`": "session.publishing.directives.DEDUP_ID_BYTES_MAX",
         "`x-dedup-max`": "broker.queue_arguments.DEDUP_IDS_MAX",
         "`x-delay`": "session.publishing.directives.DELAY_MS_MAX",
+        "`x-deliver-at`": "limits.DELIVER_AT_MS_MAX",
         "`expiration`, `x-message-ttl`, `x-expires`": "broker.queue_arguments.EXPIRY_MS_MAX",
     },
     "AMQP 1.0": {
