@@ -82,6 +82,7 @@ class Engine:
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
+        cut_block_hints: by uid, the block where handlers/message_ops.py looks first. It is not replicated.
         unsaved_lanes: how many more lanes there are than at the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued_count`, once for each queue.
@@ -158,6 +159,7 @@ class Engine:
         for queue in queues.values():
             self.add_dead_letter_target(queue, queue.sources)
         self.starved_queues: dict[int, None] = {}
+        self.cut_block_hints: dict[int, int] = {}
         self.unsaved_runs = self.unsaved_lanes = 0
         self.enqueued = 0
         self.published, self.effects.delivered = new_counts(), new_counts()

@@ -228,8 +228,11 @@ def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
+    engine.cut_block_hints = {
+        each: at for each, at in engine.cut_block_hints.items() if each in engine.queues
+    }
     count = yield from message_ops.apply_action(
-        queue, action, value, selection, meta.ts, version=engine.version
+        queue, action, value, selection, meta.ts, version=engine.version, hints=engine.cut_block_hints
     )
     engine.unsaved_runs += count
     engine.changed(queue)

@@ -55,6 +55,7 @@ def apply_action(
     now: int,
     *,
     version: int,
+    hints: dict[int, int],
 ) -> Steps[int]:
     """Apply an action to the selected messages that are in the queue. Returns their number; see `message_op`."""
     takes_delayed = version >= Behaviour.RELEASE_1_3 or action in (MessageAction.DELETE, MessageAction.DELAY)
@@ -62,7 +63,7 @@ def apply_action(
     ready = _ReadyCuts(_ranges_by_command(selection))
     yield
     found = yield from delayed.prepare(queue)
-    yield from ready.prepare(queue, sum([each.messages for each in selection]) - found)
+    yield from ready.prepare(queue, sum([each.messages for each in selection]) - found, hints)
     delayed_items = delayed.take(queue)
     ready_runs = _take_ready(queue, ready)
     items = delayed_items + [(now, run) for run in ready_runs]
@@ -131,11 +132,12 @@ class _ReadyCuts:
         self._indexes = sorted({index for index, _ in selected})
         self._by_block: dict[bytes, tuple[_Cut, bytes] | None] = {}
 
-    def prepare(self, queue: Queue, wanted: int) -> Steps[None]:
+    def prepare(self, queue: Queue, wanted: int, hints: dict[int, int]) -> Steps[None]:
         """Cut blocks until `wanted` messages are found. Each message is in one place, so the others have none."""
         blocks = [block for source in queue.ready_sources for block in source.blocks()]
         # A command that works in pages goes on where the last one has found its first message.
-        start = queue.base.cut_block_hint if queue.base.cut_block_hint < len(blocks) else 0
+        hint = hints.get(queue.uid, 0)
+        start = hint if hint < len(blocks) else 0
         blocks, has_found = blocks[start:] + blocks[:start], False
         for run in [run for source in queue.ready_sources for run in source.unpacked_runs()]:
             wanted -= sum(map(count_of, self.cut_run(run)[1]))
@@ -146,7 +148,7 @@ class _ReadyCuts:
             if (result := self.cut_block(block)) is not None:
                 wanted -= sum(map(count_of, result[0].taken))
                 if not has_found:
-                    queue.base.cut_block_hint, has_found = (start + passed - 1) % len(blocks), True
+                    hints[queue.uid], has_found = (start + passed - 1) % len(blocks), True
             if packed.may_have_entries(self._indexes, block) or not passed % SKIPPED_BLOCKS_MAX:
                 yield
 

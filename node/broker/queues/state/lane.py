@@ -71,9 +71,6 @@ class Lane:
     dirty_end_position: int = 0  # runs before this position may have changed since then
     returned_saved_count: int = 0  # the runs that the store has in the rows of `legacy.returned`
     saved: SavedLane = NOTHING_SAVED
-    cut_block_hint: int = (
-        0  # of the base lane: where handlers/message_ops.py looks first. It is local to a replica
-    )
 
     def __post_init__(self) -> None:
         self.tail = self.ready
