@@ -35,6 +35,10 @@ class BlockRemainder(NamedTuple):
     def run_count(self) -> int:
         return columns.record_count(self.block) - self.taken
 
+    @property
+    def last_due(self) -> int:
+        return _due_run_at(self.block, columns.record_count(self.block) - 1)[0]
+
     def as_block(self) -> bytes:
         """Return a block that has only these runs."""
         if not self.taken:
@@ -87,7 +91,15 @@ class DelayedRuns:
         blocks: by ascending numbers.
     """
 
-    __slots__ = ("_block_head_heap", "_next_block_number", "blocks", "count", "fresh", "size_bytes")
+    __slots__ = (
+        "_block_head_heap",
+        "_last_due",
+        "_next_block_number",
+        "blocks",
+        "count",
+        "fresh",
+        "size_bytes",
+    )
 
     def __init__(self) -> None:
         self.count = self.size_bytes = 0
@@ -95,6 +107,7 @@ class DelayedRuns:
         self.blocks: dict[int, BlockRemainder] = {}
         self._block_head_heap: list[tuple[DueRun, int]] = []  # a heap of (first run, block number)
         self._next_block_number = 0
+        self._last_due = 0  # it has no meaning while there is no run
 
     def __iter__(self) -> Iterator[DueRun]:
         """In no order."""
@@ -119,6 +132,8 @@ class DelayedRuns:
 
     def add(self, due: int, run: Run) -> None:
         assert self is not NO_DELAYED
+        if due > self._last_due or not self.count:
+            self._last_due = due
         self.count += run[COUNT]
         self.size_bytes += run[COUNT] * run[TRAITS][SIZE]
         heappush(self.fresh, (due, run))
@@ -140,6 +155,7 @@ class DelayedRuns:
     def restore(self, number: int, remainder: BlockRemainder) -> None:
         """Add a block that was saved. Numbers must come in ascending order."""
         count, size_bytes = packed.count_and_bytes(remainder.as_block())
+        self._last_due = max(self.last_due(), remainder.last_due)
         self.count += count
         self.size_bytes += size_bytes
         self._next_block_number = number
@@ -168,9 +184,7 @@ class DelayedRuns:
 
     def last_due(self) -> int:
         """When the last run is due, 0: there is none."""
-        dues = [due for due, _ in self.fresh]
-        dues += [_due_run_at(block, columns.record_count(block) - 1)[0] for block, _ in self.blocks.values()]
-        return max(*dues, 1) if dues else 0
+        return max(self._last_due, 1) if self.count else 0
 
     def take(self, now: int) -> DueRun | None:
         """Remove and return the run that is due first, if its time has come."""
@@ -225,6 +239,9 @@ class DelayedRuns:
         heapify(self._block_head_heap)
         self.count -= sum([run[COUNT] for _, run in matches])
         self.size_bytes -= size_of([run for _, run in matches])
+        if any(due == self._last_due for due, _ in matches):
+            dues = [due for due, _ in self.fresh] + [each.last_due for each in self.blocks.values()]
+            self._last_due = max(dues, default=0)
         return matches
 
     def _add_block(self, remainder: BlockRemainder) -> None:

@@ -15,7 +15,11 @@ def run(index: int) -> Run:
 TIMES = st.integers(0, 300_000)
 
 
-@given(st.lists(st.tuples(st.sampled_from(["add", "add", "pack", "take"]), TIMES), max_size=60))
+@given(
+    st.lists(
+        st.tuples(st.sampled_from(["add", "add", "pack", "remove the last", "take"]), TIMES), max_size=60
+    )
+)
 def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None:
     """Whatever is added and taken in between; time goes forward."""
     delayed, model, now = DelayedRuns(), [], 0
@@ -25,6 +29,9 @@ def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None
             model.append((time, run(index)))
         elif step == "pack":
             delayed.pack()
+        elif step == "remove the last" and model:
+            model.remove(last := max(model))
+            assert delayed.take_runs_of_entries([last[1][0]], lambda _: True) == [last]
         else:
             now = max(now, time)
             taken = []
@@ -36,3 +43,4 @@ def test_delayed_agrees_with_a_sorted_list(steps: list[tuple[str, int]]) -> None
         assert delayed.count == len(model)
         first = min([item[0] for item in model], default=0)
         assert delayed.next_due() == (max(first, 1) if model else 0)
+        assert delayed.last_due() == (max(max(model)[0], 1) if model else 0)
