@@ -61,6 +61,9 @@ _MESSAGE_BY_ERROR_CODE = {
 }
 """The API's error codes, in words for people."""
 
+_LACKING: Mapping[tuple[str, ...], str] = {("dump",): "cannot dump", ("loads",): "cannot load"}
+"""By the path below a queue: what is wrong with a node that does not know it."""
+
 _EXCEPTION_BY_STATUS = {404: NotFound, 502: Unavailable, 503: Unavailable, 504: Unavailable}
 
 
@@ -270,14 +273,14 @@ class ApiClient:
             )
         if response.status == 409 and reason:
             raise Conflict(reason, json.loads(response.body))
+        lacking = "has no --dry-run for this" if path[0] == "dry-run" else _LACKING.get(path[3:])
         if path[0] == "dry-run":
             path = path[1:]
-            if path[0] == "queues" and response.status == 404 and reason == "Not Found":
-                self.get(*path[:3], columns="name")  # it raises if the queue is what is missing
-                raise RequestError(
-                    f"the node at {target.where} has no --dry-run for this, so nothing was done: "
-                    "ask a node of Warren 1.3"
-                )
+        if lacking and path[0] == "queues" and response.status == 404 and reason == "Not Found":
+            self.get(*path[:3], columns="name")  # it raises if the queue is what is missing
+            raise RequestError(
+                f"the node at {target.where} {lacking}, so nothing was done: ask a node of Warren 1.3"
+            )
         if "/".join(path[:2]) in _ENTITY_NAMES:
             path = ("/".join(path[:2]), *path[2:])
         entity = _ENTITY_NAMES.get(path[0])
