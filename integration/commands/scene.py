@@ -76,7 +76,7 @@ class Scene:
 
     def room_in(self, queue):
         if queue != self.other or self.limit is None:
-            return len(self.messages)
+            return 2 * len(self.messages)
         return self.limit - len(self.inside(queue, "ready"))
 
     # --- commands ---

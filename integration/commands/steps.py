@@ -23,7 +23,7 @@ def browse(scene, queue, _file):
 
 
 def change(scene, words, selected, possible, *, has_count=True):
-    """Returns how many messages it says it has changed. `possible`: the numbers of them that would be right."""
+    """Returns how many messages it says it has changed. `possible`: how many of the selected ones it can change."""
     count = scene.chance.choice([None, None, None, 1, 7]) if has_count else None
     words = [*words, "--all", *(["--count", count] if count else [])]
     preview = None
@@ -31,7 +31,7 @@ def change(scene, words, selected, possible, *, has_count=True):
         with scene.undisturbed():
             preview = scene.run(*words, "--dry-run")
     result = scene.run(*words)
-    assert result.count in [min(each, count or each) for each in possible], result
+    assert result.count == min(possible, count or possible), result
     if result.count in (count, len(selected)):
         assert result.code == 0, result
     else:
@@ -54,7 +54,7 @@ def departed(scene, queue, before, allowed, expected):
 def remove(scene, queue, _file):
     before = scene.inside(queue)
     chosen, selected = draw_selection(scene, queue)
-    done = change(scene, ["remove", queue, *chosen.words], selected, [len(movable(selected))])
+    done = change(scene, ["remove", queue, *chosen.words], selected, len(movable(selected)))
     for message in departed(scene, queue, before, movable(selected), done):
         message.queue = None
 
@@ -65,10 +65,10 @@ def move(scene, queue, _file):
         before = scene.order_of(queue)
     chosen, selected = draw_selection(scene, queue)
     ready = [each for each in selected if each.state == "ready"]
-    room, possible = scene.room_in(target), [len(movable(selected))]
-    if len(ready) > room:
-        # Delayed messages need no room, but may stay behind a message that has not found any.
-        possible = [room, room + len(movable(selected)) - len(ready)]
+    room = scene.room_in(target)
+    # Delayed messages come last, and also leave room for the delayed ones that the target has.
+    room_for_delayed = max(room - len(ready) - len(scene.inside(target, "delayed")), 0)
+    possible = min(len(ready), room) + min(len(movable(selected)) - len(ready), room_for_delayed)
     done = change(scene, ["move", queue, "--to", target, *chosen.words], selected, possible)
     moved = departed(scene, queue, before, movable(selected), done)
     for message in moved:
@@ -82,19 +82,19 @@ def redrive(scene, _queue, _file):
     before = scene.inside(scene.dead)
     chosen, selected = draw_selection(scene, scene.dead)
     letters = [each for each in selected if each.origin]
-    done = change(scene, ["redrive", scene.dead, *chosen.words], selected, [len(letters)])
+    done = change(scene, ["redrive", scene.dead, *chosen.words], selected, len(letters))
     for message in departed(scene, scene.dead, before, letters, done):
         message.queue = message.origin
 
 
 def reschedule(scene, queue, _file):
-    """Messages that fall due in a full queue meet its limit, so those of `other` are only put off."""
+    """In `other`, whose limit may refuse an earlier time, the messages are only put off."""
     chosen, selected = draw_selection(scene, queue)
     state = chosen.wanted.get("state", "delayed")
     selected = [each for each in selected if each.state == state]
-    delay = "3h" if queue == scene.other else scene.chance.choice(["0s", "3h"])
+    delay = "4h" if queue == scene.other else scene.chance.choice(["0s", "3h"])
     words = ["reschedule", queue, "--in", delay, *chosen.words]
-    change(scene, words, selected, [len(selected)], has_count=False)
+    change(scene, words, selected, len(selected), has_count=False)
     for message in selected:
         message.state = "ready" if delay == "0s" else "delayed"
 
