@@ -15,8 +15,10 @@ from node.broker.queues import commands, engine
 from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import Parts, QueueConfig, pause_queue
+from node.broker.queues.removal import Removal
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
+from node.broker.version import NEWEST
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 from tests.broker.queues.replicas import work_of
 from tests.broker.queues.whole_state import state_bytes
@@ -323,7 +325,7 @@ class QueueRules(RuleBasedStateMachine):
     @rule(uid=st.sampled_from(UIDS), if_unused=st.booleans(), if_empty=st.booleans())
     def delete(self, uid: int, if_unused: bool, if_empty: bool) -> None:
         self.drain()
-        expected: int | Rejection = 0
+        expected: int | bytes | Rejection = 0
         if uid in self.model.expired:
             self.model.expired.remove(uid)
         elif uid not in self.model.ready:
@@ -333,7 +335,8 @@ class QueueRules(RuleBasedStateMachine):
         elif if_empty and self.waiting(uid):
             expected = Rejection.NOT_EMPTY
         else:
-            expected = self.waiting(uid)
+            held = sum(len(each.held) for each in self.model.subscriptions.values() if each.uid == uid)
+            expected = Removal(self.waiting(uid), len(self.model.ready[uid]) + held).as_reply(NEWEST)
             self.model.drop(uid)
         assert self.send(commands.delete_queue(REQUEST_ID, uid, if_unused=if_unused, if_empty=if_empty)) == [
             expected

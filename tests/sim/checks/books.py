@@ -73,4 +73,5 @@ def _check_queue(run: "Run", name: str, books: BooksSummary) -> None:
         within("purged", purged, left["purged"], came if history.is_purged[name] else purged)
     if (target := history.dead_letter_queues.get(name)) is not None:
         sent = books.opening_outbox + sum(books.by_reason(EXITS_TO_OUTBOX).values())
-        within("forwarded", delivered[target], books.by_reason(EXITS_FROM_OUTBOX).get("forwarded", 0), sent)
+        arrived = Counter(books.by_reason(EXITS_FROM_OUTBOX))
+        within("forwarded", delivered[target], arrived["forwarded"] + arrived["transferred"], sent)
