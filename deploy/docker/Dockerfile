@@ -66,8 +66,9 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
         ! -name s3 ! -name sts ! -name 'sso*' ! -name signin -exec rm -r {} + \
     && rm -r /opt/warren/lib/*/site-packages/ldap3/protocol/schemas /opt/warren/lib/*/site-packages/pydantic/v1 \
+    && (cd /opt/warren/lib/*/site-packages && rm -r cffi pycparser websockets/asyncio websockets/legacy websockets/sync websockets/trio) \
     && find /opt/warren/lib -type f \( -name '*.pyi' -o -name '*.pyx' -o -name '*.px[di]' -o -name '*.[ch]' \) -delete \
-    && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|cffi|pycparser|dateutil|jmespath|urllib3|websockets/(asyncio|legacy|sync|trio))/' /opt/warren/lib
+    && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3)/' /opt/warren/lib
 COPY deploy/docker/make-data.c /
 RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
 
@@ -110,6 +111,7 @@ COPY node /opt/warren/src/node
 RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod a+rX {} + \
     && python -m compileall -q -j 0 /opt/warren/src \
     && python -P -m node.cli.precompile \
+    && python -P -c "import cryptography.x509, lmdb, node.net.websocket.transport, node.net.websocket.upgrade" \
     && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._digests, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 
 # The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Warren's Python is
