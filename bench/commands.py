@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from pika import spec
 
 from bench import generator
-from bench.clusters import ClusterError, cpu_s
+from bench.clusters import NODES, ClusterError, cpu_s
 from bench.comparison import Results
 from bench.generator import Figures
 from bench.growth import MIB, set_up
@@ -174,9 +174,12 @@ def _cost(servers: Servers, words: tuple[str, ...], says: int | None) -> Cost:
 
 
 CASES = {
-    f"{name}-queue": Case(partial(commands, kind=kind), MESSAGES, settings={"move_queues": "false"})
+    f"{name}-queue": Case(
+        partial(commands, kind=kind), MESSAGES, NODES if name == "plain" else 1, {"move_queues": "false"}
+    )
     for name, kind in KINDS.items()
 }
+"""Replicas repeat the work of a leader, so the other kinds are measured on one node."""
 
 
 def measure(plan: Plan, log: Callable[[str], None]) -> Results:
