@@ -73,9 +73,6 @@ class Cost(NamedTuple):
 
 
 def commands(trial: Trial, count: int, *, kind: Kind) -> None:
-    set_up(trial.servers, "rate")
-    rate = generator.run("traffic", trial.servers.hosts, {"name": "rate", "seconds": 3})["rate"]
-    trial.note("a publisher and a consumer, messages/s", rate)
     small, large = [_costs(trial, kind, each) for each in (count // 10, count)]
     for name, cost in large.items():
         trial.note(f"{name}: cost / that of a tenth", cost.nodes_s / small[name].nodes_s)
@@ -83,9 +80,20 @@ def commands(trial: Trial, count: int, *, kind: Kind) -> None:
             trial.note(f"{name} of {size}: longest turn, ms", 1000 * each.turn_s)
             trial.note(f"{name} of {size}: longest wait of a client, ms", 1000 * each.wait_s)
     for name in ("dump", "load"):
-        trial.note(f"{name}: rate / that of a publisher and a consumer", count / large[name].seconds / rate)
+        trial.note(f"{name}, messages/s", count / large[name].seconds)
         trial.note(f"{name} of a tenth: memory, MiB", small[name].command_bytes / MIB)
         trial.note(f"{name} of all: memory, MiB", large[name].command_bytes / MIB)
+    if len(trial.servers.hosts) == NODES:
+        _compare_with_clients(trial)
+
+
+def _compare_with_clients(trial: Trial) -> None:
+    set_up(trial.servers, "rate")
+    rate = generator.run("traffic", trial.servers.hosts, {"name": "rate", "seconds": 3})["rate"]
+    trial.note("a publisher and a consumer, messages/s", rate)
+    for name in ("dump", "load"):
+        share = trial.figures[f"{name}, messages/s"] / rate
+        trial.note(f"{name}: rate / that of a publisher and a consumer", share)
 
 
 def _costs(trial: Trial, kind: Kind, count: int) -> dict[str, Cost]:
