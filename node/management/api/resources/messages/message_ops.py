@@ -13,6 +13,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
+from node.broker.queues.move_room import has_length_limit
 from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Milliseconds, takes
@@ -23,6 +24,7 @@ from node.management.api.resources.messages.browse import authorized_queue, chan
 from node.management.api.resources.messages.search import FoundMessage
 from node.management.api.resources.messages.selection import (
     WAITING,
+    Order,
     SelectedPage,
     Selection,
     count_escaped,
@@ -132,7 +134,7 @@ class RescheduleMessagesDryRun(
 
 async def _delete(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
-    page = await select(request, request.body(Selection), record, is_ordered=not is_dry_run)
+    page = await select(request, request.body(Selection), record, order="log" if is_dry_run else "complete")
     if is_dry_run:
         return {"deleted": len(page.matches), **page.rest}
     deleted = await _submit(request, record, page, page.matches, action=MessageAction.DELETE)
@@ -149,9 +151,8 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
         raise errors.bad_request("the messages are in this queue")
     if loads.get(target.uid) == FILLED:  # the rest is only counted, so a low limit would only cost requests
         body = body.model_copy(update={"limit": Selection.model_fields["limit"].default})
-    page = await select(
-        request, body, record, changeable=_movable_states(request, record), is_ordered=not is_dry_run
-    )
+    order = _dry_run_order(target) if is_dry_run else "complete"
+    page = await select(request, body, record, changeable=_movable_states(request, record), order=order)
     arrivals = Arrivals(request, record, page, loads)
     if is_dry_run:
         await arrivals.count(target, page.matches)
@@ -165,9 +166,8 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
 async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
     body, loads = split_loads(request.body(Selection))
-    page = await select(
-        request, body, record, changeable=_movable_states(request, record), is_ordered=not is_dry_run
-    )
+    order: Order = "queue" if is_dry_run else "complete"  # any of the targets may have a length limit
+    page = await select(request, body, record, changeable=_movable_states(request, record), order=order)
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
         # A publisher's own x-death would send its message to any queue, with the rights of the caller.
@@ -198,6 +198,11 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
             page.repeat()  # the caller learns what is done, and that there is more
             break
     return {"redriven": arrivals.stored, "left": 0, **arrivals.fields()}
+
+
+def _dry_run_order(target: QueueRecord) -> Order:
+    """Where room is limited, the order decides which messages get it. Elsewhere the log's order is cheaper."""
+    return "queue" if has_length_limit(target.settings) else "log"
 
 
 def _movable_states(request: ApiRequest, record: QueueRecord) -> tuple[MessageState, ...]:
@@ -233,7 +238,7 @@ async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any
         body,
         record,
         states=(MessageState.HELD, *WAITING) if takes_ready else (MessageState.DELAYED,),
-        is_ordered=not (is_dry_run or takes_ready),
+        order="log" if takes_ready else _dry_run_order(record) if is_dry_run else "complete",
         delay_ms=delay_ms,
         due_ms=body.deliver_at_ms,
     )

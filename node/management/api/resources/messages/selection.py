@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, Literal
 
 from pydantic import BeforeValidator
 
@@ -30,6 +30,7 @@ CRITERIA = frozenset(SearchParams.model_fields) - {"state", "cursor", "until"}
 MAY_BE_EMPTY = frozenset({"routing_key", "exchange", "ids", "cursor"})
 """The empty key and the default exchange exist, and no ids select nothing. Any other empty value would select more."""
 WAITING = (MessageState.READY, MessageState.DELAYED)
+Order = Literal["queue", "log", "complete"]
 
 
 class Selection(SearchParams, ExactModel):
@@ -96,7 +97,7 @@ async def select(
     *,
     states: tuple[MessageState, ...] = (MessageState.HELD, *WAITING),
     changeable: tuple[MessageState, ...] = WAITING,
-    is_ordered: bool = True,
+    order: Order = "complete",
     delay_ms: int | None = None,
     due_ms: int = 0,
 ) -> SelectedPage:
@@ -104,7 +105,7 @@ async def select(
 
     Args:
         states: those in which a message is selected. It counts as left unless it is also `changeable`.
-        is_ordered: False for a request that leaves its messages as they are. It meets each only once.
+        order: as for browsing. `complete` may meet a message twice, so the request must change those that it takes.
         delay_ms, due_ms: the new time of the messages, by which those are known that have been changed already.
     """
     refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
@@ -113,12 +114,12 @@ async def select(
     if body.state in ("held", "unacked"):
         raise errors.bad_request("the operation does not apply to messages in this state")
     limit = min(body.limit, SELECTED_MAX)
-    ordered_states = changeable if is_ordered else ()
+    ordered_states = {"queue": None, "log": (), "complete": changeable}[order]
     search, bound = await search_in(
         request, record, body, states, ordered_states=ordered_states, count=limit, body_bytes_max=0
     )
     began_ms = request.view.log_time(record.group) if bound is None else bound.began_ms
-    if bound is not None and is_ordered:
+    if bound is not None and order == "complete":
         search.filters = replace(
             search.filters, except_due_ms=due_ms if delay_ms is None else began_ms + delay_ms
         )

@@ -224,6 +224,18 @@ def test_dry_run_changes_nothing(api: ApiDriver, action: str) -> None:
     assert (next(iter(answer.values())), texts(api, "dead"), texts(api)) == (12, NAMES, [])
 
 
+def test_dry_run_gives_the_room_to_the_same_messages_as_the_move(api: ApiDriver) -> None:
+    """In the log, the delayed messages come first. A move takes them last, when the target has no room for them."""
+    api("PUT", "queues/%2F/small", {"durable": True, "arguments": {"x-max-length": 6}})
+    publish(api, "a", "b", "c", **{"x-delay": HOUR_MS})
+    assert in_pages(api, "move", {"to": "small"}) == {"moved": 3}
+    publish(api, "d", "e", **{"x-delay": HOUR_MS})
+    publish(api, *NAMES[:5])
+    preview = api("POST", f"dry-run/{MESSAGES}/move", {"all": True, "to": "small"}).json
+    assert (preview["moved"], preview["no_room"]) == (5, 2)
+    assert in_pages(api, "move", {"to": "small", "limit": 10}) == {"moved": 5, "no_room": 2}
+
+
 def test_all_header_filters_must_match(api: ApiDriver) -> None:
     for customer in ("ann", "bob"):
         for region in ("eu", "us"):
