@@ -1,7 +1,6 @@
 """Advice that changes members, sites or the disk. Each test has a cluster in use of its own."""
 
 from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pika
@@ -9,7 +8,8 @@ import pytest
 
 from integration.advice.in_use import LOGIN, ClusterInUse
 from integration.advice.operator import Operator, follows, url_of
-from integration.harness import HOST, READY_S_MAX, wait_for
+from integration.advice.sites import standby_of
+from integration.harness import READY_S_MAX, wait_for
 from integration.helpers.disk_damage import flip_bodies, store_of
 from integration.mqtt.device import Device
 
@@ -17,7 +17,6 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 
 SMALL_DISK = {"shards": 1, "store_size_bytes_max": "200MiB", "disk_free_bytes_min": "1MiB"}
 IMPATIENT = "from node.management.alarms import members; members.MOVE_WAITING_MS_MAX = 1_000"
-STANDBY = {"standby_interval_ms": 200, "standby_age_s_max": 2}
 
 
 @pytest.fixture
@@ -28,16 +27,7 @@ def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ClusterI
 
 @pytest.fixture
 def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Path) -> Iterator[ClusterInUse]:
-    """Its name is that of its user."""
-    cluster.node.api("PUT", "users/-west%27s", {"password": "secret", "tags": "standby"})
-    settings = STANDBY | {"standby_of": f"http://-west%27s:secret@{HOST}:{cluster.node.http}"}
-    with closing(ClusterInUse(tmp_path / "west", settings, nodes=getattr(request, "param", 1))) as standby:
-        for node in standby.nodes:
-            node.start()
-        is_following = wait_for(
-            lambda: standby.node.command("standby", "status").returncode == 0, READY_S_MAX, 0.2
-        )
-        assert is_following, standby.node.log()
+    with standby_of(cluster, tmp_path / "west", nodes=getattr(request, "param", 1)) as standby:
         yield standby
 
 

@@ -43,12 +43,10 @@ READS = (
 """Pointers to commands that only read. They can harm no flow, and end no finding."""
 
 CHANGES = (
-    "cluster/membership/outage.py: recover",
     "node/cli/arguments.py: context add",
     "node/cli/certs.py: certs n1 --hosts n1.example.com,10.0.0.1",
     "node/cli/commands/backup.py: backup TARGET",
     "node/cli/commands/backup.py: backup create TARGET",
-    "node/cli/commands/members.py: replicas {}",
     "node/cli/commands/mosquitto.py: users change",
     "node/cli/dev/command.py: dev",
     "node/cli/dev/command.py: dev",
@@ -57,20 +55,9 @@ CHANGES = (
     "node/cli/dev/directory.py: dev",
     "node/config/model.py: certs",
     "node/config/model.py: replicas",
-    "node/control/queue_moves/explanation.py: queues move",
-    "node/control/queue_moves/explanation.py: queues move",
-    "node/management/alarms/availability.py: drain {}",
     "node/management/api/request_body.py: definitions import",
     "node/management/doctor/operations.py: backup TARGET",
-    "node/management/scrubs.py: disks scrub",
-    "node/management/status.py: disks shrink",
-    "node/runtime/damage/sole_copy.py: recover",
     "node/runtime/rabbitmq_compat/settings.py: links add-shovel",
-    "node/runtime/restored_start.py: restore",
-    "node/runtime/resync.py: recover",
-    "node/runtime/standby/following.py: standby unretire",
-    "node/runtime/standby/promotion.py: standby unretire",
-    "node/storage/data_directory.py: standby promote",
 )
 """These commands change something, so each deserves a test that follows its text."""
 
@@ -88,11 +75,9 @@ COMPLETIONS = {
     "COMMAND --help": ["queues --help"],
     "completion bash": ["completion bash"],
     "definitions import": ["definitions export all.json", "definitions import all.json"],
-    "disks shrink": ["disks shrink"],
     "links add-shovel": ["links add-shovel added --from-queue spare.other --to-queue spare"],
     "logs": ["logs"],
     "queues": ["queues"],
-    "restore": ["backup backups", "restore backups --data restored"],
     "status --all": ["status --all"],
     "top": ["top"],
     "users change": ["users change spare --password other"],
