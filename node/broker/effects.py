@@ -128,6 +128,13 @@ class Reply(NamedTuple):
     value: Any
 
 
+class MessagesSent(NamedTuple):
+    """Moved messages, which have consecutive numbers in the outbox of their queue (`Behaviour.RELEASE_1_3`)."""
+
+    messages: int
+    first_number: int
+
+
 class QueueProbed(NamedTuple):
     """Another node probes whether this node has a transient queue. The reply is the command `commands.answer`."""
 

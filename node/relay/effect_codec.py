@@ -15,6 +15,7 @@ from node.broker.effects import (
     GetResult,
     LivenessChallenge,
     LivenessConfirmed,
+    MessagesSent,
     Overflowed,
     QueueEffect,
     QueueState,
@@ -57,6 +58,7 @@ from node.broker.effects import (
 SESSION_OPENED_WITH_STALE_IDS, DELIVER_MANY = 19, 20
 REFUSED = 21
 QUEUE_STATE_WITH_DELAYED = 22
+MESSAGES_SENT = 23
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
@@ -120,6 +122,8 @@ def _encode_reply(
         numbers += (QUEUE_STATE_WITH_DELAYED, request_id, *value)
     elif isinstance(value, QueueState):
         numbers += (QUEUE_STATE_REPLY, request_id, value.ready, value.consumers)
+    elif isinstance(value, MessagesSent):
+        numbers += (MESSAGES_SENT, request_id, *value)
     elif isinstance(value, SessionOpened):
         numbers += (SESSION_OPENED_WITH_STALE_IDS, *value.stale_ids) if value.stale_ids else (SESSION_OPENED,)
         numbers += (request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
@@ -227,6 +231,7 @@ _DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
     GET_REPLY: _decode_get_reply,
     QUEUE_STATE_REPLY: lambda take: Reply(take(), QueueState(take(), take())),
     QUEUE_STATE_WITH_DELAYED: lambda take: Reply(take(), QueueState(take(), take(), take(), take())),
+    MESSAGES_SENT: lambda take: Reply(take(), MessagesSent(take(), take())),
     DELIVER: _decode_deliver,
     DELIVER_MANY: _decode_deliver_many,
     CANCELLED: lambda take: Cancelled(take()),

@@ -16,6 +16,7 @@ from node.broker.effects import (
     DeliveryTimes,
     GetResult,
     MessageCounts,
+    MessagesSent,
     Overflowed,
     QueueEffect,
     QueueState,
@@ -33,7 +34,16 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, slice_of
 
 ReplyValue = (
-    int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | ChunkedReply | None
+    int
+    | Rejection
+    | Overflowed
+    | GetResult
+    | QueueState
+    | MessagesSent
+    | SessionOpened
+    | bytes
+    | ChunkedReply
+    | None
 )
 
 _returns_of: Final = itemgetter(RETURNS)

@@ -37,6 +37,7 @@ _HOLDER_BY_SECTION: Final = {
     (layout.DEAD_LETTER_BLOCK, 0): Holder.DEAD_LETTERS,
     (layout.WAITING_BLOCK, 0): Holder.DEAD_LETTERS,
     (layout.WAITING_LINES, 0): Holder.DEAD_LETTERS,
+    (layout.TAKEN_BACK, 0): Holder.DEAD_LETTERS,
     BUCKETS_PART: Holder.KEY_RATES,
 }
 _SECTIONS_OF_ANY_MESSAGES: Final = ((layout.UNIQUE_IDS, 0), BUSY_SINCE_PART)
@@ -162,6 +163,8 @@ def _blocks_by_holder(queue: Queue) -> defaultdict[Holder, list[bytes]]:
         blocks[Holder.DELAYED_MESSAGES] += [each.block for each in queue.delayed.blocks.values()]
     if queue.outbox.blocks or queue.outbox.waiting is not None:
         blocks[Holder.DEAD_LETTERS] += queue.outbox.all_blocks()
+    if queue.outbox.taken_back:
+        blocks[Holder.DEAD_LETTERS].append(queue.outbox.taken_back)
     if kind.history is not None:
         blocks[_holder_of_history(queue)] += chain(kind.history.blocks(), kind.history.saved.values())
     if queue.unique_ids is not None:

@@ -10,7 +10,7 @@ import pytest
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
-from node.broker.queues.commands import MessageAction, MessageRange
+from node.broker.queues.commands import MessageAction, MessageRange, waiting_letters
 from node.broker.queues.state.books import LOSS_EXITS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -168,6 +168,22 @@ def test_messages_that_have_waited_for_their_target_return_too() -> None:
     for _ in range(5):
         scene.broker.tick(1000)
     assert (scene.bodies(FAR), scene.bodies(SOURCE)) == (b"1a", b"bcd")
+    outbox = scene.machine.stored_queues()[scene.uid].outbox
+    assert [outbox.count_taken_back(number, number) for number in (1, 2, 3)] == [0, 1, 1]
+
+
+def test_messages_count_as_taken_back_if_their_target_is_deleted_while_they_wait() -> None:
+    scene = Moves()
+    scene.declare(FAR)
+    scene.fill(SOURCE, b"abcd")
+    target = scene.record(FAR)
+    scene.broker.held[target.group] = None
+    scene.move(FAR, slice(3))
+    for _ in range(3):
+        scene.broker.tick(AWAY_MS)
+    scene.broker.submit_elsewhere(scene.group, waiting_letters.release(scene.uid, target.uid))
+    scene.broker.run()
+    assert scene.machine.stored_queues()[scene.uid].outbox.count_taken_back(1, 3) == 3
 
 
 def test_deleted_source_offers_them_until_they_fit() -> None:

@@ -4,6 +4,7 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.types import GroupId
+from node.broker.effects import MessagesSent
 from node.broker.queues import commands
 from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
@@ -102,7 +103,8 @@ class Operator(Actor):
                 group,
                 commands.message_op(request_id, record.uid, action, value.get(action, 0), [message_range]),
             )
-            done = yield
+            reply = yield
+            done = reply.messages if isinstance(reply, MessagesSent) else reply
             self.feature.count("operations", isinstance(done, int) and done > 0)
             if done == len(deleted):
                 self.run.history.settled.update({(self.feature.name, message): None for message in deleted})

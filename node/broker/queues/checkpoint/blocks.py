@@ -15,6 +15,7 @@ from node.broker.queues.checkpoint.layout import (
     LANE_KEY,
     READY_BLOCK,
     RETURNED_BLOCK,
+    TAKEN_BACK,
     UNIQUE_IDS,
     WAITING_BLOCK,
     WAITING_LINES,
@@ -77,6 +78,8 @@ def pack(queue: Queue, version: int) -> Blocks:
     if queue.outbox.waiting is not None:
         lines, values[WAITING_BLOCK, 0] = queue.outbox.waiting.pack()
         values[WAITING_LINES, 0] = {0: lines}
+    if queue.outbox.taken_back:
+        values[TAKEN_BACK, 0] = {0: queue.outbox.taken_back}
     if queue.unique_ids is not None:
         values[UNIQUE_IDS, 0] = dict(queue.unique_ids.pages)
     return _intern_blocks({section: by_number for section, by_number in values.items() if by_number})
@@ -131,6 +134,8 @@ def restore(queue: Queue) -> Steps[None]:
             elif section == WAITING_BLOCK:
                 validated_block(block, WAITING_COLUMN_COUNT)
             yield
+    if (TAKEN_BACK, 0) in saved:
+        queue.ensure_outbox().taken_back = saved[TAKEN_BACK, 0][0]
     if (WAITING_LINES, 0) in saved:
         waiting = queue.ensure_outbox().waiting = WaitingLetters()
         yield from waiting.restore(saved[WAITING_LINES, 0][0], saved.get((WAITING_BLOCK, 0), {}))

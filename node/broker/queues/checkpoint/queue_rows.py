@@ -46,6 +46,8 @@ def cheap_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]
     if not queue.has_no_message_state:
         rows += unpacked.all_rows(queue) if packed is None else blocks.all_rows(queue, packed)
         rows += histories.all_rows(queue)
+    if packed is None and queue.outbox.taken_back:
+        rows += blocks.all_rows(queue, {(layout.TAKEN_BACK, 0): {0: queue.outbox.taken_back}})
     return rows
 
 
@@ -93,6 +95,7 @@ def _has_blocks(queue: Queue) -> bool:
         or queue.delayed.count
         or queue.outbox.run_count
         or queue.outbox.waiting
+        or queue.outbox.taken_back
         or queue.kind.parked
         or queue.unique_ids
     )
@@ -124,6 +127,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             | layout.DEAD_LETTER_BLOCK
             | layout.WAITING_BLOCK
             | layout.WAITING_LINES
+            | layout.TAKEN_BACK
             | layout.KEY_ORDER
             | layout.UNIQUE_IDS
         ):

@@ -248,7 +248,8 @@ def message_op(
 ) -> Parts:
     """Apply an action to single messages (`Behaviour.RELEASE_0_3`). The reply is their number or a `Rejection`.
 
-    Messages that a consumer has, or that have left the queue, are skipped.
+    Messages that a consumer has, or that have left the queue, are skipped. Since `Behaviour.RELEASE_1_3`, MOVE and
+    REDRIVE reply with `MessagesSent` in place of the number.
 
     Args:
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.

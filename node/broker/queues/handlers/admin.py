@@ -2,11 +2,12 @@
 
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
-from node.broker.effects import QueueState, Rejection
+from node.broker.effects import MessagesSent, QueueState, Rejection
 from node.broker.queue_arguments import without_dormant
 from node.broker.queues.commands.admin import (
     CHANGE_STRUCT,
     ONLY_EXPIRIES_BIT,
+    MessageAction,
     decode_backfill,
     decode_create_queue,
     decode_delete_queue,
@@ -231,12 +232,16 @@ def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
     engine.cut_block_hints = {
         each: at for each, at in engine.cut_block_hints.items() if each in engine.queues
     }
+    first_number = queue.outbox.next_number
     count = yield from message_ops.apply_action(
         queue, action, value, selection, meta.ts, version=engine.version, hints=engine.cut_block_hints
     )
     engine.unsaved_runs += count
     engine.changed(queue)
-    engine.effects.reply(meta, request_id, count)
+    if engine.version >= Behaviour.RELEASE_1_3 and action in (MessageAction.MOVE, MessageAction.REDRIVE):
+        engine.effects.reply(meta, request_id, MessagesSent(count, first_number))
+    else:
+        engine.effects.reply(meta, request_id, count)
 
 
 def probe(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:

@@ -36,9 +36,9 @@ def dead_letters_done(engine: Engine, meta: ApplyContext, data: bytes, body: int
         return
     exits = OutboxExits(engine, queue)
     for first, last_dropped, reason in DROPPED_RANGE_STRUCT.iter_unpack(rest):
-        exits.add(queue.take_dead_letters(min(first - 1, last)), Exit.FORWARDED)
-        exits.add(queue.take_dead_letters(min(last_dropped, last)), _DROP_REASONS_BY_VALUE[reason])
-    exits.add(queue.take_dead_letters(last), Exit.FORWARDED)
+        exits.take_due(min(first - 1, last), Exit.FORWARDED)
+        exits.take_due(min(last_dropped, last), _DROP_REASONS_BY_VALUE[reason])
+    exits.take_due(last, Exit.FORWARDED)
     yield from exits.finish(meta.index)
     if engine.version >= Behaviour.RELEASE_1_2 and queue.dedup_window:
         queue.dedup_window.note_forwarded(engine.now)

@@ -1,6 +1,7 @@
 """Disposes of the letters that leave an outbox. What the target of a move has refused goes back to its place."""
 
 from cluster.replication.steps import Steps
+from node.broker.queues.commands import Range
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.kind import KeyedKind
 from node.broker.queues.state.books import Exit
@@ -17,6 +18,18 @@ class OutboxExits:
         self._engine = engine
         self._queue = queue
         self._taken_back: list[DeadLetter] = []
+        self._taken_back_numbers: list[Range] = []
+
+    def take_due(self, last: int, reason: Exit) -> None:
+        """Remove the due letters up to the number `last`."""
+        first = self._queue.outbox.first_due_number
+        if letters := self._queue.take_dead_letters(last):
+            self.note_numbers(first, self._queue.outbox.first_due_number - 1, reason)
+        self.add(letters, reason)
+
+    def note_numbers(self, first: int, last: int, reason: Exit) -> None:
+        if reason is Exit.TAKEN_BACK:
+            self._taken_back_numbers.append((first, last))
 
     def add(self, letters: list[DeadLetter], reason: Exit) -> None:
         if reason is Exit.TAKEN_BACK:
@@ -37,6 +50,7 @@ class OutboxExits:
             for letter in self._taken_back:
                 queue.outbox.append(letter)
             return
+        queue.outbox.note_taken_back(self._taken_back_numbers)
         count = sum(map(count_of, runs))
         queue.count_exit(Exit.TAKEN_BACK, count, runs)
         queue.books.received += count

@@ -6,13 +6,14 @@ from typing import Final
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.queue_arguments import Settings
+from node.broker.queues.commands import Range
 from node.broker.queues.commands.framing import MalformedCommand, decode_exact, decode_head, decode_u64_pair
 from node.broker.queues.commands.waiting_letters import AWAITED_TARGET, RETRIED_STRUCT, SET_ASIDE_HEAD
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.outbox_exits import OutboxExits
 from node.broker.queues.state.books import EXITS_FROM_OUTBOX, Exit
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import size_of
+from node.broker.queues.state.runs import count_of, size_of
 from node.broker.queues.state.waiting_letters import (
     DELETED,
     NO_TARGET,
@@ -160,6 +161,7 @@ def _remove_arrived(exits: OutboxExits, waiting: WaitingLetters, target: int, ou
         last, letters = waiting.arrived_through(key), []
         while key in waiting.lines and (first := waiting.lines[key].head[0]) <= last:
             letters.append(waiting.take(key, last - first + 1))
+            exits.note_numbers(first, first + count_of(letters[-1].run) - 1, outcome)
             if len(letters) == STEP_RUNS_MAX:
                 exits.add(letters, outcome)
                 letters = []
@@ -169,11 +171,16 @@ def _remove_arrived(exits: OutboxExits, waiting: WaitingLetters, target: int, ou
 
 def _make_due(engine: Engine, queue: Queue, waiting: WaitingLetters, keys: Iterable[LineKey]) -> Steps[None]:
     """Append the letters of these lines to the due ones, with new numbers: targets have forgotten the old ones."""
+    moved: list[Range] = []  # their target is gone, so they will be taken back
     for count, key in enumerate(waiting.oldest_first(keys), 1):
-        queue.outbox.append(waiting.take(key, _WHOLE_RUN))
+        first, letter = waiting.lines[key].head[0], waiting.take(key, _WHOLE_RUN)
+        queue.outbox.append(letter)
+        if key.kind is LineKind.MOVED:
+            moved.append((first, first + count_of(letter.run) - 1))
         engine.unsaved_runs += 1
         if count % STEP_RUNS_MAX == 0:
             yield
+    queue.outbox.note_taken_back(moved)
 
 
 def _enforce_bound(engine: Engine, queue: Queue, waiting: WaitingLetters) -> Steps[None]:

@@ -1,11 +1,17 @@
 """The outbox of a queue: the dead letters that are due, in the order of their numbers, and those that wait."""
 
+import struct
 from typing import Final
 
+from node.broker.queues.commands import Range, merge_ranges
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import COLUMN_COUNT, DeadLetter, DeathReason, LetterLine
 from node.broker.queues.state.runs import COUNT, Run
 from node.broker.queues.state.waiting_letters import WaitingLetters
+
+TAKEN_BACK_RANGES_MAX: Final = 10_000
+"""Enough for the largest page of a move. It is a part of the behaviour version."""
+_RANGE: Final = struct.Struct(">QQ")
 
 
 class DeadLetterOutbox(LetterLine):
@@ -13,13 +19,16 @@ class DeadLetterOutbox(LetterLine):
 
     Attributes:
         waiting: the letters that were set aside. None: there is none.
+        taken_back: the latest ranges of numbers whose messages their target has not stored, packed. By these,
+            each of several moves learns what has become of its own messages.
     """
 
-    __slots__ = ("next_number", "waiting")
+    __slots__ = ("next_number", "taken_back", "waiting")
 
     def __init__(self) -> None:
         super().__init__()
         self.next_number = 1
+        self.taken_back = b""
         self.waiting: WaitingLetters | None = None
 
     @property
@@ -61,6 +70,17 @@ class DeadLetterOutbox(LetterLine):
         assert self is not NO_OUTBOX
         self.add_block(self.next_number, columns.with_columns(block, (reason, ts, 0)), size_bytes)
         self.next_number += count
+
+    def note_taken_back(self, ranges: list[Range]) -> None:
+        assert self is not NO_OUTBOX
+        noted = self.taken_back + b"".join([_RANGE.pack(*each) for each in merge_ranges(ranges)])
+        self.taken_back = noted[-TAKEN_BACK_RANGES_MAX * _RANGE.size :]
+
+    def count_taken_back(self, first: int, last: int) -> int:
+        ranges = _RANGE.iter_unpack(self.taken_back)
+        return sum(
+            [min(high, last) - max(low, first) + 1 for low, high in ranges if low <= last and high >= first]
+        )
 
     def take_untargeted_block(self) -> bytes | None:
         """Remove and return the block that is next, if all its runs go by the dead letter exchange."""

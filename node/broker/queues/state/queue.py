@@ -181,7 +181,7 @@ class Queue(CountedByOwner):
         """Whether it has no run, in memory or in blocks of the store, and its kind has no state. Most queues are so."""
         if self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count:
             return False
-        if self.outbox.waiting is not None:
+        if self.outbox.waiting is not None or self.outbox.taken_back:
             return False
         return self.uses_blocks and self.kind.history is None and not (self.saved_blocks or self.kind.parked)
 

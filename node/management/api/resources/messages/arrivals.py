@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final, TypeVar
 
+from node.broker.effects import MessagesSent
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.move_room import Misfit, has_length_limit, takes_every_move
@@ -19,7 +20,7 @@ from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
-from node.management.api.resources.messages.move_queries import Load, Progress, progress_of, room_for
+from node.management.api.resources.messages.move_queries import Load, progress_of, room_for
 from node.management.api.resources.messages.search import NUMBER_DIGITS_MAX, FoundMessage
 from node.management.api.resources.messages.selection import SelectedPage, Selection
 from node.management.interfaces import UnansweredError
@@ -41,8 +42,8 @@ _FIELD_BY_MISFIT: Final = {
 }
 
 S = TypeVar("S", bound=Selection)
-Send = Callable[[list[FoundMessage]], Awaitable[int]]
-"""Takes messages from the source for a target. Returns how many of them it still had."""
+Send = Callable[[list[FoundMessage]], Awaitable[int | MessagesSent]]
+"""Takes messages from the source for a target, and returns those that it still had. Release 1.2 only counts them."""
 
 
 def split_loads(body: S) -> tuple[S, dict[int, Load]]:
@@ -112,13 +113,11 @@ class Arrivals:
         """Send those that fit, and wait until the target has answered for them."""
         if not (fitting := await self._fitting(target, messages)):
             return
-        if self._request.metadata.version < Capability.LOSSLESS_MOVES:
-            self.stored += await send(fitting)
+        if isinstance(sent := await send(fitting), int):
+            self.stored += sent
             return
-        before = await progress_of(self._request, self._source)
-        sent = await send(fitting)
-        pending, taken_back = await self._await_answers(before, sent)
-        self.stored += sent - pending - taken_back
+        pending, taken_back = await self._await_answers(target, sent)
+        self.stored += sent.messages - pending - taken_back
         self.pending += pending
         present = self._request.metadata.topology.queue_by_uid(target.uid)
         refused = fitting[len(fitting) - taken_back :]
@@ -174,19 +173,19 @@ class Arrivals:
             self._loads[target.uid] = FILLED
         self._page.add_left(_FIELD_BY_MISFIT[misfit], self._page.count_final(messages))
 
-    async def _await_answers(self, before: Progress, sent: int) -> tuple[int, int]:
+    async def _await_answers(self, target: QueueRecord, sent: MessagesSent) -> tuple[int, int]:
         """Returns how many of the messages are still in the outbox, and how many the source has taken back."""
         clock = asyncio.get_running_loop().time
-        pending, taken_back = sent, 0
-        end, first_number, advanced_s = 0, 0, clock()
+        pending, taken_back = sent.messages, 0
+        end = sent.first_number + sent.messages
+        first_unanswered, advanced_s = 0, clock()
         while pending:
             with suppress(UnansweredError):  # the messages have left, so the request has not failed
-                now = await progress_of(self._request, self._source)
-                end = end or max(now.next_number, before.next_number + sent)  # a replica may lag
-                pending = min(max(end - now.first_number, 0), sent)
-                taken_back = min(max(now.taken_back - before.taken_back, 0), sent - pending)
-                if now.first_number > first_number:
-                    first_number, advanced_s = now.first_number, clock()
+                now = await progress_of(self._request, self._source, target, sent)
+                if now.first_unanswered > first_unanswered:  # a replica may lag
+                    first_unanswered, advanced_s = now.first_unanswered, clock()
+                    pending = min(max(end - first_unanswered, 0), sent.messages)
+                    taken_back = min(now.taken_back, sent.messages - pending)
             if not pending or clock() >= min(advanced_s + STALL_S_MAX, self._ends_s):
                 break
             await asyncio.sleep(POLL_S)

@@ -8,7 +8,7 @@ from functools import partial
 from http import HTTPStatus
 from typing import Any
 
-from node.broker.effects import Rejection
+from node.broker.effects import MessagesSent, Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
@@ -138,7 +138,7 @@ async def _delete(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     if is_dry_run:
         return {"deleted": len(page.matches), **page.rest}
     deleted = await _submit(request, record, page, page.matches, action=MessageAction.DELETE)
-    return {"deleted": deleted, **page.rest}
+    return {"deleted": _count_in(deleted), **page.rest}
 
 
 async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
@@ -251,7 +251,7 @@ async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any
     if is_dry_run:
         return {"rescheduled": len(admitted), **arrivals.fields()}
     changed = await _submit(request, record, page, admitted, action=MessageAction.DELAY, value=due)
-    return {"rescheduled": changed, **arrivals.fields()}
+    return {"rescheduled": _count_in(changed), **arrivals.fields()}
 
 
 async def _submit(
@@ -263,30 +263,35 @@ async def _submit(
     action: MessageAction,
     value: int = 0,
     to: str = "",
-) -> int:
-    """Submit the operation for some messages of a page. Returns how many of them still waited in the queue."""
+) -> int | MessagesSent:
+    """Submit the operation for some messages of a page. The reply counts those that still waited in the queue."""
     if not matches:
         return 0
     ranges = _ranges(matches)
     text = f"{action.name.lower()} {len(matches)} messages{to}"
-    reply: Any = await change_messages(
+    reply = await change_messages(
         request,
         record,
         text,
         lambda request_id: message_op(request_id, record.uid, action, value, ranges),
         action=f"{action.name.lower()}_messages",
-        count=int,
+        count=_count_in,
     )
     if isinstance(reply, Rejection):  # the queue has just been deleted
         return 0
-    done: int = reply
+    assert isinstance(reply, int | MessagesSent)
+    done = _count_in(reply)
     if done < len(matches):
         staying = (MessageState.HELD,) if action == MessageAction.DELAY else (MessageState.HELD, *WAITING)
         try:
             await count_escaped(request, record, page, matches, staying)
         except UnansweredError:  # the command is applied, so the request has not failed
             page.add_left("unacked", min(len(matches) - done, page.count_final(matches)))
-    return done
+    return reply
+
+
+def _count_in(reply: int | MessagesSent) -> int:
+    return reply.messages if isinstance(reply, MessagesSent) else reply
 
 
 def _ranges(matches: list[FoundMessage]) -> list[MessageRange]:

@@ -3,10 +3,10 @@
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, NamedTuple
 
+from node.broker.effects import MessagesSent
 from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues.handlers.uniqueness import unique_id_of
 from node.broker.queues.move_room import Misfit, MoveRoom
-from node.broker.queues.state.books import Exit
 from node.broker.queues.state.outbox import DeadLetterOutbox
 from node.broker.queues.state.waiting_letters import LineKind
 from node.management.api.request import ApiRequest
@@ -38,23 +38,25 @@ class QueueRoom(ShardQuery, about="queue_room"):
 
 
 class MoveProgress(ShardQuery, about="move_progress"):
-    """The row is a `Progress`."""
+    """The row is the `Progress` of the messages with the numbers `first` to `last` in the outbox of the queue."""
 
     uid: int
+    target_uid: int
+    first: int
+    last: int
 
 
 class ForwardingCounts(ShardQuery, about="forwarding_counts"):
-    """Only a node of release 1.2 asks this: the first two numbers of a `Progress`, and the duplicates of a source."""
+    """Only a node of release 1.2 asks this: an outbox's first and next number, and the duplicates of a source."""
 
     uid: int
     source_uid: int
 
 
 class Progress(NamedTuple):
-    """The first number in a queue's outbox, the next one that it will give, and how many messages it has taken back."""
+    """The first number for whose message the target has not answered, and how many messages it has not stored."""
 
-    first_number: int = 0
-    next_number: int = 0
+    first_unanswered: int = 0
     taken_back: int = 0
 
 
@@ -88,11 +90,13 @@ async def room_for(
     return misfits + [Misfit.FULL] * (len(messages) - len(misfits))
 
 
-async def progress_of(request: ApiRequest, source: QueueRecord) -> Progress:
+async def progress_of(
+    request: ApiRequest, source: QueueRecord, target: QueueRecord, sent: MessagesSent
+) -> Progress:
     """Raises UnansweredError."""
-    return Progress(
-        *await _query(request, source, MoveProgress([_group_of(request, source)], source.uid)) or ()
-    )
+    last = sent.first_number + sent.messages - 1
+    query = MoveProgress([_group_of(request, source)], source.uid, target.uid, sent.first_number, last)
+    return Progress(*await _query(request, source, query) or ())
 
 
 async def _query(request: ApiRequest, queue: QueueRecord, query: ShardQuery) -> list[Any] | None:
@@ -138,15 +142,20 @@ async def answer_progress(view: NodeView, query: MoveProgress | ForwardingCounts
         yield [[]]
     elif (queue := machine.stored_queues().get(query.uid)) is None:
         yield [[group]]
+    elif isinstance(query, ForwardingCounts):
+        count = queue.sources[query.source_uid].duplicates if query.source_uid in queue.sources else 0
+        yield [[group], [queue.outbox.first_due_number, queue.outbox.next_number, count]]
     else:
-        count = queue.books.left.get(Exit.TAKEN_BACK, 0)
-        if isinstance(query, ForwardingCounts):
-            count = queue.sources[query.source_uid].duplicates if query.source_uid in queue.sources else 0
-        yield [[group], [_first_number(queue.outbox), queue.outbox.next_number, count]]
+        taken_back = queue.outbox.count_taken_back(query.first, query.last)
+        yield [[group], [_first_unanswered(queue.outbox, query.target_uid), taken_back]]
 
 
-def _first_number(outbox: DeadLetterOutbox) -> int:
-    """Dead letters that wait hold up no move."""
+def _first_unanswered(outbox: DeadLetterOutbox, target_uid: int) -> int:
+    """Dead letters that wait hold up no move, nor do messages that wait for another target."""
     waiting = outbox.waiting.lines if outbox.waiting is not None else {}
-    moved = [line.head[0] for key, line in waiting.items() if key.kind is LineKind.MOVED]
+    moved = [
+        line.head[0]
+        for key, line in waiting.items()
+        if key.kind is LineKind.MOVED and target_uid in key.targets
+    ]
     return min([outbox.first_due_number, *moved])
