@@ -56,7 +56,7 @@ USUAL: dict[str, Any] = {
     "all": True, "delay_ms": 5,
 }  # fmt: skip
 """What lets a request get past its first checks, by the name of the part or member."""
-OPEN_ENDED = ("/watch", "/news", "/queues/{vhost}/{queue}/deliveries")
+OPEN_ENDED = ("/watch", "/news")
 """Their responses wait for the client to end them."""
 
 
@@ -141,6 +141,18 @@ def prepared() -> ApiDriver:
     return api
 
 
+async def end_delivery(
+    client: TestClient[web.Request, web.Application], url: URL, rng: random.Random
+) -> None:
+    """Its response stays open until an ack. An odd one comes first, and the usual one if that is refused."""
+    usual = {"count": 0}
+    for body in (with_one_odd(rng, usual), usual):
+        async with client.post(url, data=json.dumps(body).encode(), headers=LOGIN) as answer:
+            if answer.status != 400:
+                break
+    assert answer.status == 204, body
+
+
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     api, rng = prepared(), random.Random(seed)
@@ -149,15 +161,18 @@ def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> N
     definitions["permissions"] = [each for each in definitions["permissions"] if each["user"] != "guest"]
     sent = list(requests(rng, openapi, definitions))
     rng.shuffle(sent)
+    sent.insert(0, ("POST", "/queues/v/q/deliveries", {"count": 1}))  # while the queue has its messages
     sent.sort(key=lambda request: request[0] == "DELETE")
     lists = [
         ("GET", path, None) for path, known in openapi["paths"].items() if "get" in known and "{" not in path
     ]
-    reads = [each for each in lists if each[1] not in ("/watch", "/news")] + [
+    reads = [each for each in lists if each[1] not in OPEN_ENDED] + [
         ("GET", "/../metrics", None),
         ("GET", "/../status", None),
     ]
     first_delete = [request[0] for request in sent].index("DELETE")
+
+    acked_deliveries = []
 
     async def failures(some: list[tuple[str, str, Any]]) -> list[str]:
         found = []
@@ -168,12 +183,19 @@ def test_no_request_gets_a_500(seed: int, caplog: pytest.LogCaptureFixture) -> N
                 url = URL(f"/api{path}".replace("/api/..", ""), encoded=True)
                 data = None if body is None else json.dumps(body).encode()
                 async with client.request(method, url, data=data, headers=LOGIN) as answer:
-                    response_body = await answer.read()
+                    response_body = b""
+                    if url.path.endswith("/deliveries") and answer.status == 200:
+                        response_body = await answer.content.readline()
+                        if delivery := json.loads(response_body).get("id"):
+                            await end_delivery(client, url / delivery, rng)
+                            acked_deliveries.append(delivery)
+                    response_body += await answer.read()
                     if answer.status == 500 or b"INTERNAL_ERROR" in response_body:
                         found.append(f"{method} {path[:200]} {(data or b'')[:300]!r}")
         return found
 
     assert asyncio.run(failures(sent[:first_delete] + reads)) == []
+    assert acked_deliveries
     assert_export_imports(api)
     assert asyncio.run(failures(sent[first_delete:])) == []
     assert [record.getMessage() for record in caplog.records if record.exc_info] == []
