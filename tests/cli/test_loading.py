@@ -9,7 +9,7 @@ import pytest
 from node.cli.commands.registry import COMMANDS, load_commands
 
 COMMAND_MODULES_MAX = 45
-ALL_LIGHT_COMMANDS_MODULES_MAX = 121
+ALL_LIGHT_COMMANDS_MODULES_MAX = 120
 NODE_MODULES_MAX = 1355
 """Of Warren's own, because those of Python differ between its versions."""
 NEED_SETTINGS_OR_AMQP = {"dev", "serve", "restore", "migrate", "bench"}
