@@ -54,6 +54,13 @@ def test_a_name_stays_used_when_the_folder_of_a_drained_node_is_deleted(tmp_path
     assert [directory.claim_name(), directory.claim_name()] == ["n3", "n4"]
 
 
+def test_a_node_that_has_yet_to_join_founds_no_cluster(tmp_path: Path) -> None:
+    directory = DevDirectory(tmp_path)
+    directory.make_secret()
+    directory.write_config("n2", PORTS, founders=["n1"], members=["n1"])
+    assert [seed.port for seed in load(directory.config_file("n2"), {}).seeds] == [PORTS.cluster]
+
+
 def test_the_number_of_processes_is_kept_in_the_files(tmp_path: Path) -> None:
     directory = DevDirectory(tmp_path)
     assert directory.processes() == 1

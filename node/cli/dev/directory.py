@@ -187,7 +187,9 @@ class DevDirectory:
         if name in founders:
             values["peers"] = ",".join(f"{each}={ports.listeners(each)['cluster']}" for each in founders)
         # Only once the members have changed: until then, an earlier release can run a node from this file.
-        if members != founders and (others := [each for each in members if each != name]):
+        # A node that has yet to join needs them too, or it would found a cluster of its own.
+        needs_seeds = members != founders or name not in founders
+        if needs_seeds and (others := [each for each in members if each != name]):
             values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
         values["cluster_secret_file"] = str(self.secret_file)
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
