@@ -178,7 +178,9 @@ def _advice(
             yield f"user {name!r} has no password, and can log in only by a certificate"
         elif name != anonymous and options.passwords:
             yield f"user {name!r} is not in {options.passwords}, and keeps its password: delete it if it is gone"
-    if anonymous:
+    if anonymous in existing and existing[anonymous]["password_hash"]:
+        yield f"clients without a name are {anonymous!r} if mqtt_anonymous_user and mqtt_anonymous_password say so"
+    elif anonymous:
         yield (
             f"for clients without a name, give {anonymous!r} a password with warren users change, and set "
             "mqtt_anonymous_user and mqtt_anonymous_password"

@@ -254,7 +254,8 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
         if entry.key == STATIC_SHOVELS_KEY and entry.value:
             yield (
                 f"{entry.source}: Warren does not run static shovels, so these move nothing: {entry.value}; "
-                "add them to the definitions, or with `warren links add-shovel` (docs/operations/links.md)"
+                "add them to the definitions, or with `warren links add-shovel` (docs/operations/links.md), "
+                "and then delete them from that file"
             )
         elif not warning_for(entry):
             names.setdefault(entry.source or "variables", {})[entry.name] = None
