@@ -10,7 +10,7 @@ from urllib.parse import quote
 import pika
 import pytest
 
-from integration.advice.in_use import LOGIN, ClusterInUse
+from integration.advice.in_use import LOGIN
 from integration.advice.operator import Operator, follows, url_of
 from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
 from node.storage.pid_file import read_pid
@@ -337,21 +337,10 @@ def test_development_standby(operator: Operator) -> None:
         assert "hi" in operator.follow(welcome, "get")
 
 
-@pytest.fixture(scope="module")
-def spares(cluster: ClusterInUse) -> None:
-    """What the commands of the table work on."""
-    for name in ("spare", "spare.other"):
-        cluster.declare(name)
-    cluster.node.api("PUT", "users/spare", {"password": "secret", "tags": ""})
-
-
 @pytest.mark.long
-@pytest.mark.usefixtures("spares")
 @pytest.mark.parametrize("template", COMPLETIONS)
 def test_command_without_its_finding_runs_and_harms_nothing(operator: Operator, template: str) -> None:
-    *preparations, command = COMPLETIONS[template]
-    for each in preparations:
-        operator.run(each)
+    command = COMPLETIONS[template]
     if command == "top":
         assert operator.run_in_terminal(command, typed="q\n")[0] == 0
     else:

@@ -1,8 +1,8 @@
 """How far the tests take each command that a string of the product names. Each has a row, `FILE: COMMAND`.
 
 The best place for a new row is `@follows`, on a test in integration/advice/. That test provokes the text on a cluster
-in use, and runs the printed command. Then the finding must be gone, and each flow must work. The lists here have the
-rest.
+in use, and runs the printed command. Then the finding must be gone, and each flow must work. A help text has no
+finding, so its test shows that the command does what the text promises. The lists here have the rest.
 """
 
 READS = (
@@ -40,49 +40,23 @@ READS = (
     "node/management/waiting_letters.py: status",
     "node/runtime/standby/promotion.py: standby status",
 )
-"""Pointers to commands that only read. They can harm no flow, and end no finding."""
+"""Pointers to commands that only read. They end no finding, so no test in integration/advice/ provokes these texts.
 
-CHANGES = (
-    "node/cli/arguments.py: context add",
-    "node/cli/certs.py: certs n1 --hosts n1.example.com,10.0.0.1",
-    "node/cli/commands/backup.py: backup TARGET",
-    "node/cli/commands/backup.py: backup create TARGET",
-    "node/cli/commands/mosquitto.py: users change",
-    "node/cli/dev/command.py: dev",
-    "node/cli/dev/command.py: dev",
-    "node/cli/dev/command.py: dev",
-    "node/cli/dev/command.py: undrain {}",
-    "node/cli/dev/directory.py: dev",
-    "node/config/model.py: certs",
-    "node/config/model.py: replicas",
-    "node/management/api/request_body.py: definitions import",
-    "node/management/doctor/operations.py: backup TARGET",
-    "node/runtime/rabbitmq_compat/settings.py: links add-shovel",
-)
-"""These commands change something, so each deserves a test that follows its text."""
-
-RUN = (*READS, *CHANGES)
-"""No test in integration/advice/ provokes these texts. Their commands run there, and each flow must work afterwards.
-
-Either a test follows another text with the same command, or the command is in `COMPLETIONS`.
+Their commands run there, and each flow must work afterwards. Either a test follows another text with the same command,
+or the command is in `COMPLETIONS`.
 """
 
 COMPLETIONS = {
-    "audit": ["audit"],
-    "backup create TARGET": ["backup create backups"],
-    "browse QUEUE --known-as ID": ["browse backlog --known-as 7"],
-    "certs n1 --hosts n1.example.com,10.0.0.1": ["certs n1 --hosts n1.example.com,10.0.0.1"],
-    "COMMAND --help": ["queues --help"],
-    "completion bash": ["completion bash"],
-    "definitions import": ["definitions export all.json", "definitions import all.json"],
-    "links add-shovel": ["links add-shovel added --from-queue spare.other --to-queue spare"],
-    "logs": ["logs"],
-    "queues": ["queues"],
-    "status --all": ["status --all"],
-    "top": ["top"],
-    "users change": ["users change spare --password other"],
+    "audit": "audit",
+    "browse QUEUE --known-as ID": "browse backlog --known-as 7",
+    "COMMAND --help": "queues --help",
+    "completion bash": "completion bash",
+    "logs": "logs",
+    "queues": "queues",
+    "status --all": "status --all",
+    "top": "top",
 }
-"""For a command of `RUN`, the lines that a test runs. The last is that command, with what its text leaves open."""
+"""For a command of `READS`, the line that a test runs: that command, with what its text leaves open."""
 
 NO_ADVICE = (
     "node/app.py: {}",

@@ -8,7 +8,7 @@ import pytest
 
 from node.cli import main
 from node.command_line import warren_command
-from tests.management.advice_table import COMPLETIONS, NO_ADVICE, RUN
+from tests.management.advice_table import COMPLETIONS, NO_ADVICE, READS
 from tests.management.advice_texts import ROOT, advice_in, advice_in_source, commands_in, fits
 
 
@@ -26,15 +26,15 @@ def command_of(row: str) -> str:
 
 def test_each_text_with_a_command_has_its_row() -> None:
     found = Counter(each.row for each in advice_in_source())
-    listed = Counter([*followed_rows(), *RUN, *NO_ADVICE])
+    listed = Counter([*followed_rows(), *READS, *NO_ADVICE])
     assert list(found - listed) == [], "give these a row: tests/management/advice_table.py says where"
     assert list(listed - found) == [], "the product no longer has these, so delete their rows"
 
 
 def test_each_command_that_is_said_to_run_does() -> None:
     followed = set(map(command_of, followed_rows()))
-    assert set(COMPLETIONS) == set(map(command_of, RUN)) - followed
-    assert [template for template, lines in COMPLETIONS.items() if not fits(template, lines[-1])] == []
+    assert set(COMPLETIONS) == set(map(command_of, READS)) - followed
+    assert [template for template, line in COMPLETIONS.items() if not fits(template, line)] == []
 
 
 @pytest.mark.parametrize(
