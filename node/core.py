@@ -322,7 +322,7 @@ class NodeCore:
     def entry_data(self, group: int, index: int) -> bytes:
         return self.host.directory.entry_data(group, index)
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int, bool]:
         return self.relay.locate(group, piece)
 
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:

@@ -134,6 +134,7 @@ class Capability:
     DATED_RETAINED = Behaviour.RELEASE_1_3  # retained messages and wills have times, and the newer one stays
     SESSION_EVICTION = Behaviour.RELEASE_1_3  # a disconnected session can be ended to free disk space
     LOSSLESS_MOVES = Behaviour.RELEASE_1_3  # a target stores what fits, and the source takes back the rest
+    LINKED_DEAD_LETTERS = Behaviour.RELEASE_1_3  # a dead letter stays one when a link brings it
     TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
 

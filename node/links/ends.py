@@ -30,6 +30,8 @@ class Message:
         is_in_doubt: it may have arrived already, with this identity.
         size_bytes: as the link has counted it.
         fault: why it cannot be sent. It waits at its source, and blocks the link.
+        dead_letter_vhost: the virtual host of this cluster in which it is a dead letter, and whose queues its x-death
+            names. "": it is none, or only another broker says so.
     """
 
     exchange: bytes
@@ -43,6 +45,7 @@ class Message:
     is_in_doubt: bool = False
     size_bytes: int = 0
     fault: str = ""
+    dead_letter_vhost: str = ""
 
 
 Rewrite = Callable[[Message], bool]

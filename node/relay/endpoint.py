@@ -184,7 +184,7 @@ class RelayEndpoint:
                 Backoff(FETCH_RETRY_MS, NEVER_MS, delay_ms=FETCH_RETRY_MS // 2, due_ms=due_ms),
             )
 
-    def locate(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
+    def locate(self, group: int, piece: Slice) -> tuple[bytes, int, int, bool]:
         """See `NodeInterface.relayed_records`."""
         found = self.cache.locate(group, piece[:4])  # type: ignore[arg-type]  # a plain tuple is faster
         if found is None:

@@ -75,14 +75,14 @@ def read_excerpts(
                 and block_indexes.by_entry
                 and (found := block_indexes.find(group, index, command_offset << 32 | record, count))
             ):
-                yield span, memoryview(found[0]), found[1]
+                yield span, memoryview(found[0]), found[1], found[2]
                 size += len(found[0])
                 continue
             _, _, _, ts, data = entry = read(group, index)
         except RepairPending:
             return
         except KeyError:
-            yield span, memoryview(b""), 0
+            yield span, memoryview(b""), 0, False
             continue
         if block_indexes and type(entry) is UncachedEntry:
             block_indexes.count_read(group, entry, count)
@@ -93,7 +93,8 @@ def read_excerpts(
         else:
             start = codec.skip(data, commands.enqueue_layout(data, span.command_offset)[0], span.first_record)
             end = codec.skip(data, start, span.count)
-            yield span, memoryview(data)[start:end], due_ms(data, span.command_offset, span.first_record, ts)
+            due = due_ms(data, command_offset, record, ts)
+            yield span, memoryview(data)[start:end], due, commands.is_dead_letter(data, command_offset)
             size += end - start
 
 
@@ -104,4 +105,5 @@ def _hollow_excerpts(data: bytes, ts: int, span: Span) -> Iterator[Excerpt]:
             span._replace(first_record=first, count=found.messages),
             memoryview(found.data and found.records),
             due_ms(*found[:3], ts) if found.data else 0,
+            bool(found.data) and commands.is_dead_letter(found.data, found.command_offset),
         )

@@ -7,7 +7,7 @@ from operator import attrgetter
 
 from cluster.interfaces import LostEntry
 from node.message import codec
-from node.relay.payload import Span
+from node.relay.payload import ReceivedExcerpt, Span
 
 BYTES_MAX = 32 << 20
 EXCERPT_OVERHEAD_BYTES = 400
@@ -30,6 +30,7 @@ class _Excerpt:
     at: int
     cursor_offset: int
     due_ms: int
+    are_dead_letters: bool
 
 
 class RecordCache:
@@ -41,14 +42,22 @@ class RecordCache:
         self._runs: dict[RunKey, list[_Excerpt]] = {}
         self._payloads: deque[tuple[int, int, list[_Excerpt]]] = deque()  # arrival, bytes, excerpts
 
-    def add(self, group: int, payload: bytes, spans: list[tuple[Span, int, int]], now_ms: int) -> None:
+    def add(self, group: int, payload: bytes, spans: list[ReceivedExcerpt], now_ms: int) -> None:
         size_bytes = len(payload) + EXCERPT_OVERHEAD_BYTES * len(spans)
         while self._payloads and self.size_bytes + size_bytes > min(self.budget_bytes, BYTES_MAX):
             self._evict()
         excerpts = []
-        for (index, command_offset, first, count), offset, due_ms in spans:
+        for (index, command_offset, first, count), offset, due_ms, are_dead_letters in spans:
             excerpt = _Excerpt(
-                (group, index, command_offset), first, first + count, payload, offset, first, offset, due_ms
+                (group, index, command_offset),
+                first,
+                first + count,
+                payload,
+                offset,
+                first,
+                offset,
+                due_ms,
+                are_dead_letters,
             )
             insort(self._runs.setdefault(excerpt.key, []), excerpt, key=_first_record_key)
             excerpts.append(excerpt)
@@ -58,7 +67,7 @@ class RecordCache:
     def has(self, group: int, span: Span) -> bool:
         return self._find(group, span) is not None
 
-    def locate(self, group: int, span: Span) -> tuple[bytes, int, int] | None:
+    def locate(self, group: int, span: Span) -> tuple[bytes, int, int, bool] | None:
         """See `NodeInterface.relayed_records`. Raises LostEntry if the leader lacks them."""
         excerpt = self._find(group, span)
         if excerpt is None:
@@ -71,7 +80,7 @@ class RecordCache:
         if record > excerpt.at:
             excerpt.cursor_offset = codec.skip(excerpt.payload, excerpt.cursor_offset, record - excerpt.at)
             excerpt.at = record
-        return excerpt.payload, excerpt.cursor_offset, excerpt.due_ms
+        return excerpt.payload, excerpt.cursor_offset, excerpt.due_ms, excerpt.are_dead_letters
 
     def first_part(self, group: int, span: Span) -> int:
         """Of a span that `locate` misses: after how many records lost ones begin or end. 0: that is not known."""

@@ -187,8 +187,9 @@ class NodeInterface(Protocol):
     def release_entry(self, group: int, index: int) -> None:
         """See `LogStore.release_entry`."""
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
-        """For a shard in `relayed`: bytes that hold the records of a slice, the offset of the first, and its `due_ms`.
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int, bool]:
+        """For a shard in `relayed`: bytes that hold the records of a slice, the offset of the first, its `due_ms`,
+        and whether they are dead letters.
 
         Raises:
             RepairPending: they are not here. Call `fetch_records`.

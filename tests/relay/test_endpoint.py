@@ -29,9 +29,9 @@ MALFORMED_FRAMES = {
     "endless effects": payload.pack([7, 1 << 60]),
     "delivery without slices": payload.pack([7, 1, effect_codec.DELIVER, 1, 0, 0]),
     "slice without messages": payload.pack([7, 1, effect_codec.DELIVER, 1, 0, 1, 5, 18, 0, 0, 1, 0, 0]),
-    "too few records": payload.pack([], [(SPAN, memoryview(record(1)), 0)]),
-    "too many records": payload.pack([], [(SPAN, memoryview(record(1) * 3), 0)]),
-    "records cut off": payload.pack([], [(SPAN, memoryview(record(10) * 2), 0)])[:-1],
+    "too few records": payload.pack([], [(SPAN, memoryview(record(1)), 0, False)]),
+    "too many records": payload.pack([], [(SPAN, memoryview(record(1) * 3), 0, False)]),
+    "records cut off": payload.pack([], [(SPAN, memoryview(record(10) * 2), 0, False)])[:-1],
 }
 
 

@@ -26,14 +26,15 @@ class RemoteShards(Loopback):
         """Of a shard nobody here can know it."""
         return group > SHARDS and super().knows_queue(group, uid)
 
-    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int]:
+    def relayed_records(self, group: int, piece: Slice) -> tuple[bytes, int, int, bool]:
         if (group, piece.index) not in self.entries:
             raise LostEntry
         if (group, piece.index) not in self._fetched:
             raise RepairPending
         data = self.entries[group, piece.index]
         offset = codec.skip(data, commands.enqueue_layout(data, piece.command_offset)[0], piece.first_record)
-        return data, offset, self.entry_times[group, piece.index]
+        are_dead_letters = commands.is_dead_letter(data, piece.command_offset)
+        return data, offset, self.entry_times[group, piece.index], are_dead_letters
 
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
         self._awaited.update(dict.fromkeys([(group, piece.index) for piece in slices]))

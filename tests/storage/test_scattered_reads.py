@@ -24,6 +24,7 @@ from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, Harness, entry
 
 INDEXES, RECORDS = range(1, 13), 400
+DEAD_LETTERS_INDEX = 3
 BEFORE = BATCH_HEADER.pack(1, 1, 1) + b"".join(commands.settle(1, [(1, 1)]))
 AT = len(BEFORE)
 
@@ -35,7 +36,11 @@ def record(index: int, number: int) -> bytes:
 
 def batch(index: int) -> Entry:
     records = [record(index, number) for number in range(RECORDS)]
-    return entry(index, BEFORE + b"".join(commands.enqueue(0, bytes(8), RECORDS, records)))
+    if index == DEAD_LETTERS_INDEX:
+        command = commands.enqueue_with(0, bytes(8), RECORDS, records, commands.MessageOptions(source_uid=7))
+    else:
+        command = commands.enqueue(0, bytes(8), RECORDS, records)
+    return entry(index, BEFORE + b"".join(command))
 
 
 class Node:
@@ -80,10 +85,18 @@ class Node:
         return data[offset : codec.skip(data, offset, count)], self._locator.due_ms
 
     def relay(self, index: int, number: int) -> tuple[bytes, int]:
-        ((_, records, due_ms),) = read_excerpts(
+        ((_, records, due_ms, _),) = read_excerpts(
             self.entry_nowait, 1, [Span(index, AT, number, 1)], self.block_indexes
         )
         return bytes(records), due_ms
+
+    def is_located_dead_letter(self, index: int, number: int) -> bool:
+        self.locate(index, number)
+        return self._locator.are_dead_letters(1, Slice(index, AT, number, 1, 1))
+
+    def is_relayed_dead_letter(self, index: int, number: int) -> bool:
+        (excerpt,) = read_excerpts(self.entry_nowait, 1, [Span(index, AT, number, 1)], self.block_indexes)
+        return excerpt[3]
 
     def take_round_robin(self, numbers: range, count: int = 1) -> None:
         for number in numbers:
@@ -110,6 +123,15 @@ def test_message_costs_a_block_and_not_its_entry(node: Node, reader: Any, is_shu
     for index, number in places:
         assert reader(node, index, number) == (record(index, number), 1000 + index)
     assert node.read_bytes / sum([len(record(*place)) for place in places]) < 13
+
+
+@pytest.mark.each_choice
+@pytest.mark.parametrize("node", ["lmdb", "hollow"], indirect=True)
+@pytest.mark.parametrize("reader", [Node.is_located_dead_letter, Node.is_relayed_dead_letter])
+def test_entry_and_block_both_tell_a_dead_letter(node: Node, reader: Any) -> None:
+    for number in range(0, 20, 2):
+        assert [index for index in INDEXES if reader(node, index, number)] == [DEAD_LETTERS_INDEX]
+    assert (1, DEAD_LETTERS_INDEX) in node.block_indexes.by_entry
 
 
 def test_backlog_in_order_is_read_once_and_gets_no_block_index(node: Node) -> None:

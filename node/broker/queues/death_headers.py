@@ -100,7 +100,7 @@ def with_death_headers(
 def route_before_death(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
     """Return the queue from which a dead letter came to `queue`, and the exchange and key by which it was there.
 
-    None: it died nowhere else, or its x-death is malformed, as that of a message from a link may be.
+    None: it died nowhere else, or its x-death is malformed.
     """
     deaths = (properties.headers or {}).get("x-death")
     for table in deaths if isinstance(deaths, list) else ():
@@ -127,10 +127,12 @@ def without_deaths(properties: BasicProperties) -> BasicProperties:
     )
 
 
-def has_valid_deaths(headers: Table) -> bool:
-    """Whether a broker could have written their x-death, so that the functions here may trust it."""
-    deaths = headers.get("x-death")
-    return isinstance(deaths, list) and all(map(_is_valid_death, deaths))
+def queues_of_deaths(headers: Table) -> list[str] | None:
+    """The queues that their x-death names. None: no broker could have written it, so nothing here may trust it."""
+    deaths: Any = headers.get("x-death")
+    if not (isinstance(deaths, list) and all(map(_is_valid_death, deaths))):
+        return None
+    return [table["queue"] for table in deaths]
 
 
 def _is_valid_death(table: FieldValue) -> bool:

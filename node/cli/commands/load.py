@@ -47,9 +47,10 @@ def _load(api: ApiClient, options: argparse.Namespace) -> None:
     name = "standard input" if options.file == STANDARD_STREAM else options.file
     with opened_for_rereading(options.file) as stream, ProgressLine() as progress:
         reader = DumpReader(stream, name, queue=options.to, message_bytes_max=limits.message_bytes_max)
+        preview = partial(api.post_bytes, "dry-run", *path) if target["checks_deaths"] else None
         try:
-            total, digest = _check(reader, limits, progress)
-        except BadLine as error:
+            total, digest = _check(reader, limits, preview, progress)
+        except (BadLine, RequestError) as error:
             raise RequestError(f"{error}; nothing was loaded") from None
         load = _Load(api, (*path, digest), reader, total, progress)
         if load.is_repeated and not options.again:
@@ -66,11 +67,18 @@ def _load(api: ApiClient, options: argparse.Namespace) -> None:
     print_line(f"{format_count(count, 'message')} {verb} into queue {options.to!r}{load.earlier_part}")
 
 
-def _check(reader: DumpReader, limits: LoadLimits, progress: ProgressLine) -> tuple[int, str]:
-    """The number of messages, and their digest. Raises BadLine."""
+def _check(
+    reader: DumpReader, limits: LoadLimits, preview: Callable[..., object] | None, progress: ProgressLine
+) -> tuple[int, str]:
+    """The number of messages, and their digest. Raises BadLine, or RequestError.
+
+    Only the node knows which queues the user may name in a dead letter, so `preview` shows those to it.
+    """
     digest, total, read_bytes = hashlib.sha256(), 0, 0
     progress.begin("checking", reader.size_bytes)
     for batch in _batches(reader, 0, limits):
+        if preview is not None and batch.dead_letters:
+            preview(data=b"".join(batch.dead_letters))
         digest.update(batch.data)
         total += len(batch.line_numbers)
         progress.advance(reader.read_bytes - read_bytes)
@@ -81,6 +89,7 @@ def _check(reader: DumpReader, limits: LoadLimits, progress: ProgressLine) -> tu
 class _Batch(NamedTuple):
     line_numbers: list[int]
     packed: list[bytes]
+    dead_letters: list[bytes]
 
     @property
     def data(self) -> bytes:
@@ -89,7 +98,7 @@ class _Batch(NamedTuple):
 
 def _batches(reader: DumpReader, skipped: int, limits: LoadLimits | None = None) -> Iterator[_Batch]:
     """The messages after the first `skipped`. None comes from a file that has changed."""
-    batch, size_bytes = _Batch([], []), 0
+    batch, size_bytes = _Batch([], [], []), 0
     for number, message in reader.messages(skipped):
         if limits is not None and (refusal := limits.refusal_of(message.record)):
             raise reader.bad_line(number, refusal)
@@ -99,9 +108,11 @@ def _batches(reader: DumpReader, skipped: int, limits: LoadLimits | None = None)
         ):
             reader.check_unchanged()
             yield batch
-            batch, size_bytes = _Batch([], []), 0
+            batch, size_bytes = _Batch([], [], []), 0
         batch.line_numbers.append(number)
         batch.packed.append(packed)
+        if message.is_dead_letter:
+            batch.dead_letters.append(packed)
         size_bytes += len(packed)
     reader.check_unchanged()
     if batch.packed:

@@ -15,7 +15,10 @@ from node.cli.selection import PAGE_MESSAGES_MAX, add_filters, change_selection
 WHY_LEFT = {
     "unacked": "held by consumers: close their connections, and repeat the command",
     "delayed": "delayed: moving those needs release 1.3 on all nodes",
-    "left": "without a queue to go back to, or with an x-death from a publisher: send them on with warren move",
+    "left": (
+        "without a queue to go back to, or with an x-death from a publisher, another virtual host or another broker: "
+        "send them on with warren move --to QUEUE"
+    ),
     "no_room": "without room in {target}: consume from it or raise its length limit, and repeat the command",
     "duplicates": "with an x-deduplication-header that is in {target} already: remove them, or try again later",
     "would_expire": "that would expire at once in {target}: raise its message-ttl, and repeat the command",

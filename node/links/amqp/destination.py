@@ -8,7 +8,8 @@ import struct
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import groupby, takewhile
+from operator import attrgetter
 from typing import Final
 
 from node.links.amqp.client import DATA_CHANNEL, AmqpClient, Script
@@ -21,7 +22,7 @@ from node.message.reference import RECORD_HEAD
 from node.message.republish import without_routes
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.codec import content_frames
-from node.protocols.amqp091.wire.link_methods import LinkPublishes, LinkUnroutable
+from node.protocols.amqp091.wire.link_methods import LinkDeadLetters, LinkPublishes, LinkUnroutable
 
 _PUBLISH: Final = struct.pack(">HHH", 60, 40, 0)
 _FRAME_HEAD, _BODY_FRAME, _FRAME_END = struct.Struct(">BHI"), 3, b"\xce"
@@ -81,11 +82,16 @@ class AmqpDestination(AmqpClient):
         self._unconfirmed.update(enumerate(messages, self._next_tag))
         self._next_tag += len(messages)
         frames: list[bytes] = []
-        for stretch in _split_at_gaps(messages):
-            if self.is_numbered:
-                numbers = LinkPublishes(stretch[0].sequence, stretch[0].number, low, self._queue)
-                frames.append(methods.method_frame(DATA_CHANNEL, numbers))
-            self._publish(stretch, frames)
+        for dead_letter_vhost, alike in groupby(messages, attrgetter("dead_letter_vhost")):
+            # Anywhere else, their x-death would name queues in which they have never been.
+            are_dead_letters = self.uri.is_local and dead_letter_vhost == (self.uri.vhost or "/")
+            for stretch in _split_at_gaps(list(alike)):
+                if self.is_numbered:
+                    numbers = LinkPublishes(stretch[0].sequence, stretch[0].number, low, self._queue)
+                    frames.append(methods.method_frame(DATA_CHANNEL, numbers))
+                if are_dead_letters:
+                    frames.append(methods.method_frame(DATA_CHANNEL, LinkDeadLetters()))
+                self._publish(stretch, frames)
         if frames:
             self.write(b"".join(frames))
 

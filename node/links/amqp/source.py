@@ -40,6 +40,7 @@ from node.protocols.amqp091.wire.link_methods import (
     DELAYED_ARGUMENT,
     DUE_TIMES_QUEUE,
     LINK_ARGUMENT,
+    LinkDeadLetters,
     LinkDeliveries,
     LinkIncarnations,
     LinkRelease,
@@ -106,6 +107,7 @@ class AmqpSource(AmqpClient):
         self._cancel_due_ms: int | None = None  # None: no cancel waits
         self._withheld_acks: list[methods.BasicAck] = []  # while a cancel waits; at most the prefetch
         self._next_numbering = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
+        self._dead_letter_vhost = ""  # of the messages that `_next_numbering` is for
         self._delivered: list[Message] = []  # in this read
         self.run(self._open())
 
@@ -371,6 +373,7 @@ class AmqpSource(AmqpClient):
         )
         for number, message in enumerate(messages, first):
             message.sequence, message.number, message.is_in_doubt = sequence, number, is_inherited
+            message.dead_letter_vhost = self._dead_letter_vhost
         self._next_numbering = LinkDeliveries(sequence, first + len(messages), is_inherited)
         self._delivered += messages
 
@@ -397,7 +400,9 @@ class AmqpSource(AmqpClient):
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, LinkDeliveries):
-            self._next_numbering = method
+            self._next_numbering, self._dead_letter_vhost = method, ""
+        elif isinstance(method, LinkDeadLetters) and self.uri.is_local:
+            self._dead_letter_vhost = self.uri.vhost or "/"
         elif isinstance(method, methods.BasicGetEmpty) and self._poller is not None:
             self._poller.on_empty()
         elif isinstance(method, methods.BasicCancelOk):

@@ -23,7 +23,12 @@ from cluster.types import Entry
 from node.broker.effects import Slice
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.hollow import stored_commands
-from node.broker.queues.commands.publishing import KIND_ENQUEUE_WITH, enqueue_layout, has_options
+from node.broker.queues.commands.publishing import (
+    KIND_ENQUEUE_WITH,
+    enqueue_layout,
+    has_options,
+    is_dead_letter,
+)
 from node.message import codec
 
 BLOCK_BYTES = 4096
@@ -44,7 +49,7 @@ SWEEP_MS: Final = 5_000
 """A block index goes if it was not used between two sweeps."""
 PREFETCHED_MAX: Final = 1_024
 
-_BLOCK: Final = struct.Struct("IIIQq")  # messages, start, end, checksum, when they were due
+_BLOCK: Final = struct.Struct("IIIQq?")  # messages, start, end, checksum, when due, whether dead letters
 _Key = tuple[int, int]
 _BlockIndex = tuple["array[int]", bytes]
 """For each block: the place of its first message, as `command_offset << 32 | record`, and a `_BLOCK`."""
@@ -75,8 +80,8 @@ class BlockIndexes:
                 self._drop(key)
             self._swept_ms, self._recently_used, self.reads = now_ms, {}, {}
 
-    def find(self, group: int, index: int, place: int, count: int) -> tuple[bytes, int] | None:
-        """The records of `count` messages from a place on, and when the first was due.
+    def find(self, group: int, index: int, place: int, count: int) -> tuple[bytes, int, bool] | None:
+        """The records of `count` messages from a place on, when the first was due, and whether they are dead letters.
 
         None: read the whole entry. Raises ReadPending.
         """
@@ -85,7 +90,7 @@ class BlockIndexes:
             return None
         places, blocks = self.by_entry[key]
         at = bisect_right(places, place) - 1
-        messages, start, end, checksum, due = _BLOCK.unpack_from(blocks, at * _BLOCK.size)
+        messages, start, end, checksum, due, are_dead_letters = _BLOCK.unpack_from(blocks, at * _BLOCK.size)
         passed = place - places[at]
         if not 0 <= passed < messages:
             return None
@@ -99,9 +104,9 @@ class BlockIndexes:
                 return None
         start, left = codec.skip(data, start, passed), messages - passed
         if count <= left:
-            return data[start : codec.skip(data, start, count)], due
+            return data[start : codec.skip(data, start, count)], due, are_dead_letters
         rest = self.find(group, index, place + left, count - left)
-        return rest and (data[start : codec.skip(data, start, left)] + rest[0], due)
+        return rest and (data[start : codec.skip(data, start, left)] + rest[0], due, are_dead_letters)
 
     def count_read(self, group: int, entry: Entry, count: int) -> None:
         """An entry has come from the disk for `count` messages."""
@@ -150,12 +155,13 @@ def _blocks(entry: Entry) -> Iterator[tuple[int, bytes]]:
         try:
             start, total = enqueue_layout(command, 0)
             has_columns = command[0] != KIND_ENQUEUE_WITH and has_options(command, 0)
+            are_dead_letters = is_dead_letter(command, 0)
             step = 1 if has_columns else BLOCK_BYTES * total // len(command) or 1
             for record in range(0, total, step):
                 count = min(step, total - record)
                 end = codec.skip(command, start, count)
                 checksum, due = xxh3_64_intdigest(command[start:end]), due_ms(command, 0, record, entry.ts)
-                block = _BLOCK.pack(count, position + start, position + end, checksum, due)
+                block = _BLOCK.pack(count, position + start, position + end, checksum, due, are_dead_letters)
                 yield command_offset << 32 | first + record, block
                 start = end
         except (ValueError, struct.error):  # `apply` has ignored this command

@@ -92,7 +92,7 @@ class Locator:
         index, command_offset, record, count, _, redelivery = piece
         attempts = redelivery.attempts if redelivery else 0
         if group in self._node.relayed:
-            data, offset, self.due_ms = self._node.relayed_records(group, piece)
+            data, offset, self.due_ms, _ = self._node.relayed_records(group, piece)
             return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
         read_group, read_index, ts, data = self._last_entry
         if index != read_index or group != read_group:
@@ -100,7 +100,7 @@ class Locator:
             if block_indexes.by_entry and (
                 found := block_indexes.find(group, index, command_offset << 32 | record, count)
             ):
-                data, self.due_ms = found
+                data, self.due_ms, _ = found
                 return _with_attempt_headers(data, 0, count, attempts) if attempts else (data, 0)
             try:
                 _, _, _, ts, data = entry = self._node.entry_nowait(group, index)
@@ -135,6 +135,20 @@ class Locator:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
+
+    def are_dead_letters(self, group: int, piece: Slice) -> bool:
+        """Of a slice that was just located. Raises what `locate` raises."""
+        if group in self._node.relayed:
+            return self._node.relayed_records(group, piece)[3]
+        index, command_offset, record, count, _, _ = piece
+        read_group, read_index, _, data = self._last_entry
+        if index != read_index or group != read_group:
+            if block := self._block_indexes.find(group, index, command_offset << 32 | record, count):
+                return block[2]
+            data = self._node.entry_nowait(group, index).data
+        if data[:3] == MAGIC:
+            data, command_offset, *_ = commands.find(data, command_offset, record, count)
+        return commands.is_dead_letter(data, command_offset)
 
     def decoded(self, decode: Callable[[bytes, int, int], T], data: bytes, offset: int, count: int) -> T:
         """What a function makes of located records. The next consumer of the same ones gets the same object."""

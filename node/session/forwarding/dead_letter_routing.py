@@ -41,16 +41,24 @@ class Arrival(NamedTuple):
         bcc: with these BCC keys; see `MessageOptions`.
         has_priority: with a priority above 0, which only AMQP 1.0 gives to a message that states none.
             Release 1.0 has stored a bare binary body without `AMQP10_ORIGINAL_HEADER`.
+        is_republished: as dead letters that a link has published. Their x-death starts anew at the next death, as that
+            of any copy does. Otherwise a shovel that sends them back would close a cycle, in which they are dropped.
     """
 
     is_dead_letter: bool
     bcc: bytes
     has_priority: bool
+    is_republished: bool = False
 
     @staticmethod
     def of_command(data: bytes, command_offset: int) -> "Arrival":
         came_with = commands.options_of(data, command_offset)
-        return Arrival(commands.is_dead_letter(data, command_offset), came_with.bcc, came_with.priority > 0)
+        return Arrival(
+            commands.is_dead_letter(data, command_offset),
+            came_with.bcc,
+            came_with.priority > 0,
+            is_republished=came_with.was_dead_letter and came_with.move is None,
+        )
 
     def priority_of(self, properties: BasicProperties) -> int:
         if properties.priority is not None:
@@ -233,7 +241,7 @@ def address_letter(death: Death, message: Record, arrival: Arrival) -> tuple[lis
         queue=death.queue,
         exchange=message.exchange,
         routing_keys=routing_keys,
-        is_dead_letter=arrival.is_dead_letter,
+        is_dead_letter=arrival.is_dead_letter and not arrival.is_republished,
         has_key=own_key is not None,
     )
     (properties.headers or {}).pop(REPLAY_ID_HEADER, None)

@@ -93,7 +93,7 @@ class DeadLetterBatch:
         self,
         first: int,
         route: RoutePlan,
-        options: tuple[int, int, int, bytes, Move | None],
+        options: tuple[int, int, int, bytes, Move | None, bool],
         *,
         is_moved: bool,
     ) -> None:
@@ -280,7 +280,7 @@ class DeadLetterForwarder:
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
         nothing = DeadLetterBatch(
-            max(first, self._sender.sent + 1), NOWHERE, (0, -1, 0, b"", None), is_moved=False
+            max(first, self._sender.sent + 1), NOWHERE, (0, -1, 0, b"", None, False), is_moved=False
         )
         nothing.last = last
         nothing.note(nothing.first, last, reason)
@@ -307,7 +307,7 @@ class DeadLetterForwarder:
         offset, arrival = found.offset, Arrival.of_command(found.data, found.command_offset)
         batch: DeadLetterBatch | None = None
         trace_flags = self._trace_flags_of(dead_letter)
-        move = Move(self._last_number(), arrival.is_dead_letter)
+        move = Move(self._last_number())
         while number < min(end, stop) and not self._is_full(batch):
             try:
                 prepared, packed, body_bytes, offset = self._router.prepare(
@@ -326,6 +326,7 @@ class DeadLetterForwarder:
                 dead_letter.due_ms,
                 prepared.bcc,
                 move if prepared.is_move else None,
+                prepared.is_move and arrival.is_dead_letter,
             )
             if batch is None or batch.route is not route or batch.options != options:
                 following = DeadLetterBatch(number, route, options, is_moved=dead_letter.target > 0)
@@ -458,7 +459,7 @@ class DeadLetterForwarder:
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> Generator[None, Any, Answer | None]:
         """None: a target has moved to another shard."""
-        priority, ttl_ms, due_ms, bcc, move = batch.options
+        priority, ttl_ms, due_ms, bcc, move, was_dead_letter = batch.options
         if not batch.plan.has_quorum_priorities:
             priority %= STATED_ZERO
         options = MessageOptions(
@@ -470,6 +471,7 @@ class DeadLetterForwarder:
             source_seq=batch.first,
             bcc=bcc,
             move=move,
+            was_dead_letter=was_dead_letter,
         )
         awaited = enqueue(
             task, batch.plan, batch.packed, options, batch.trace_flags, on_request=self._windows.note_request
@@ -512,7 +514,7 @@ class DeadLetterForwarder:
 
     def _takes_back(self, batch: DeadLetterBatch, answer: Answer) -> bool:
         """Note that the queue takes back what the target of a move has refused. False: it is no such case."""
-        *_, move = batch.options
+        *_, move, _ = batch.options
         if move is None or not answer.refused:
             return False
         batch.note_refused(answer.refused, Exit.TAKEN_BACK)

@@ -175,7 +175,7 @@ class Bundle:
         options = commands.MessageOptions(
             priority, times_ms[0], times_ms[1], times_ms[2], shared.source_uid, shared.source_low, shared.source_seq,
             ids, shared.bcc, commands.TimeColumns(*differing) if differing else None, shared.named,
-            has_digests and ids != (), shared.move,
+            has_digests and ids != (), shared.move, shared.was_dead_letter,
         )  # fmt: skip
         if options != NO_OPTIONS:
             self.options = options

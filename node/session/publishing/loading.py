@@ -8,13 +8,10 @@ from dataclasses import dataclass
 from itertools import groupby
 
 from node.broker.queues.commands.publishing import Move
-from node.broker.queues.death_headers import has_valid_deaths
 from node.errors import ResourceError
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.dumped import DumpedMessage
-from node.message.properties import decode_only_headers
 from node.message.published_run import PublishedRun
-from node.message.records import raw_fields_of
 from node.session.clients.client import ClientSession
 from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.numbering import NumberedBundler, Numbering
@@ -50,13 +47,6 @@ def prepare_session(session: ClientSession) -> None:
     session.writes_to_queues = True  # type: ignore[misc]  # the session of the HTTP API has no slots
 
 
-def with_checked_deaths(message: DumpedMessage) -> DumpedMessage:
-    """The next death continues the x-death of a dead letter. One that no broker could have written is a client's."""
-    if message.is_dead_letter and not has_valid_deaths(decode_only_headers(raw_fields_of(message.record)[1])):
-        return message._replace(is_dead_letter=False)
-    return message
-
-
 class LoadBundler(NumberedBundler):
     """Adds what the file says beside each record."""
 
@@ -84,5 +74,9 @@ class LoadBundler(NumberedBundler):
 
     @property
     def _move(self) -> Move:
+        return Move()
+
+    @property
+    def _is_next_dead_letter(self) -> bool:
         numbering = self._numbering
-        return Move(is_dead_letter=numbering.messages[numbering.next_number - numbering.low].is_dead_letter)
+        return numbering.messages[numbering.next_number - numbering.low].is_dead_letter

@@ -31,6 +31,7 @@ class Numbering:
         on_unroutable: gets the confirm number of a mandatory message without a route, before its nack.
         is_for_subscribers: `queue` stands for the subscribers of each message; see `route_to_subscribers`.
         unroutable: the number of such a message that has yet to come again.
+        are_dead_letters: see `MessageOptions.was_dead_letter`.
     """
 
     sequence: int
@@ -40,6 +41,7 @@ class Numbering:
     on_unroutable: Callable[[int], None]
     is_for_subscribers: bool = False
     unroutable: int | None = None
+    are_dead_letters: bool = False
 
     def follow(self, earlier: "Numbering") -> None:
         waiting = earlier.unroutable
@@ -77,8 +79,12 @@ class NumberedBundler(Bundler):
 
     @property
     def _move(self) -> Move | None:
-        """Of the next message. Those of a link arrive as published ones do."""
+        """The messages of a link arrive as published ones do."""
         return None
+
+    @property
+    def _is_next_dead_letter(self) -> bool:
+        return self._numbering.are_dead_letters
 
     def add(
         self,
@@ -119,7 +125,8 @@ class NumberedBundler(Bundler):
         if not self._receipts or self._receipts[-1].ranges[0][1] + 1 != self.next_seq:
             return False
         bundle = self._receipts[-1].bundles[0]
-        is_alike = bundle.plan is plan and (bundle.options or NO_OPTIONS).move == self._move
+        was_dead_letter = (bundle.options or NO_OPTIONS).was_dead_letter
+        is_alike = bundle.plan is plan and was_dead_letter == self._is_next_dead_letter
         return is_alike and bundle.packed_bytes + packed_bytes <= RUN_BYTES_MAX_DEFAULT
 
     def _open_bundle(self, plan: RoutePlan) -> None:
@@ -129,6 +136,7 @@ class NumberedBundler(Bundler):
             source_low=numbering.low,
             source_seq=numbering.next_number,
             move=self._move,
+            was_dead_letter=self._is_next_dead_letter,
         )
         receipt.bundles.append(bundle)
         self._receipts.append(receipt)

@@ -94,7 +94,7 @@ FRAMES: dict[str, PeerMessage] = {
         RecordsReply(4, (5, 6, 7, 8), payload.pack(()))
     ),
     "12065a04720208041a2b0000000100000000000000020000000000000005000000060000000700000008000000077265636f726473": (
-        RecordsReply(4, (), payload.pack((), [(payload.Span(5, 6, 7, 8), memoryview(b"records"), 0)]))
+        RecordsReply(4, (), payload.pack((), [(payload.Span(5, 6, 7, 8), memoryview(b"records"), 0, False)]))
     ),
     "12065a04720208041a2c0000000500000000000000030000000000000005000000000000000600000000000000070000000000000001": (
         Flows(4, ((5, 6, 7, True),))

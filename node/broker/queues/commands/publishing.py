@@ -10,7 +10,6 @@ from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
 from node.broker.queues.commands.provenance import NO_PROVENANCE, PROVENANCE, Provenance
 from node.broker.queues.commands.special_ids import (
-    LINKED,
     NUMBERED_SOURCE_BIT,
     SOURCE_NUMBER_LIMIT,
 )
@@ -47,9 +46,11 @@ _ZERO_PRIORITY_BIT: Final = 1 << 63
 """Set in the encoded `source_seq`, because the byte of the priority has no value to spare."""
 _DIGESTS_BIT: Final = 1 << 63
 """Set in the encoded `source_low` for `has_digests`."""
-_MOVE_BIT: Final = 1 << 63
-"""Set in the encoded `source_uid` if a `_MOVE_STRUCT` stands before the BCC keys."""
-_MOVE_STRUCT: Final = struct.Struct(">Q?")
+_TRANSFER_BIT: Final = 1 << 63
+"""Set in the encoded `source_uid` if a `_TRANSFER_STRUCT` stands before the BCC keys."""
+_TRANSFER_STRUCT: Final = struct.Struct(">QB")  # `Move.last_number`, and these flags
+_DEAD_LETTER_FLAG: Final = 1
+_NO_MOVE_FLAG: Final = 2
 _DIGESTS_SIZES: Final = frozenset((0, 2 * DIGEST_BYTES, 3 * DIGEST_BYTES))
 _NO_COLUMNS: Final = pack_numbers("q", ()) * 3
 _new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -85,11 +86,9 @@ class Move(NamedTuple):
 
     Args:
         last_number: a full queue also refuses the later numbers of a queue's outbox, up to this one.
-        is_dead_letter: they came into their former queue as dead letters, so a broker has written their x-death.
     """
 
     last_number: int = 0
-    is_dead_letter: bool = False
 
 
 class MessageOptions(NamedTuple):
@@ -111,6 +110,8 @@ class MessageOptions(NamedTuple):
         named: only a stream acts on it; see streams/publishers.py.
         has_digests: `dedup_ids` has the entries of dedup_ids.py in place of ids (`Behaviour.RELEASE_1_3`).
         move: see handlers/move_target.py.
+        was_dead_letter: a move, a load or a link brings them, and they were dead letters before, so their x-death is
+            to be trusted (`Behaviour.RELEASE_1_3`). `apply` does not act on it.
     """
 
     priority: int = 0
@@ -126,6 +127,7 @@ class MessageOptions(NamedTuple):
     named: PublishingIds | None = None
     has_digests: bool = False
     move: Move | None = None
+    was_dead_letter: bool = False
 
     def times(self, count: int, now: int) -> tuple[Sequence[int], Sequence[int]]:
         """For each of `count` messages that come at `now`: when it is due, at least `now`, and its time to live."""
@@ -227,9 +229,12 @@ def enqueue_with(
         options = options._replace(priority=0, source_seq=options.source_seq | _ZERO_PRIORITY_BIT)
     if options.has_digests and options.dedup_ids:
         options = options._replace(source_low=options.source_low | _DIGESTS_BIT)
-    if options.move is not None:
-        columns += _MOVE_STRUCT.pack(*options.move)
-        options = options._replace(source_uid=options.source_uid | _MOVE_BIT)
+    if options.move is not None or options.was_dead_letter:
+        flags = _DEAD_LETTER_FLAG if options.was_dead_letter else 0
+        if options.move is None:
+            flags |= _NO_MOVE_FLAG
+        columns += _TRANSFER_STRUCT.pack((options.move or Move()).last_number, flags)
+        options = options._replace(source_uid=options.source_uid | _TRANSFER_BIT)
     extra = OPTIONS_STRUCT.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
     size_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
@@ -305,16 +310,19 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         elif kind == KIND_ENQUEUE_COPIED and not any(columns):
             columns = None
         at = reader.offset
-    move = None
-    if fixed[4] >= _MOVE_BIT:
-        move = Move._make(FieldReader(data, at, stop).fixed(_MOVE_STRUCT))
-        fixed, at = (*fixed[:4], fixed[4] - _MOVE_BIT, *fixed[5:]), at + _MOVE_STRUCT.size
+    move, was_dead_letter = None, False
+    if fixed[4] >= _TRANSFER_BIT:
+        last_number, flags = FieldReader(data, at, stop).fixed(_TRANSFER_STRUCT)
+        move = None if flags & _NO_MOVE_FLAG else Move(last_number)
+        was_dead_letter = bool(flags & _DEAD_LETTER_FLAG)
+        fixed, at = (*fixed[:4], fixed[4] - _TRANSFER_BIT, *fixed[5:]), at + _TRANSFER_STRUCT.size
     return (
         request_id,
         count,
         uids,
         _new_tuple(
-            MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named, has_digests, move)
+            MessageOptions,
+            (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named, has_digests, move, was_dead_letter),
         ),
     )
 
@@ -396,20 +404,15 @@ def copied_provenance(data: bytes, command_offset: int) -> Provenance | None:
     return Provenance._make(PROVENANCE.unpack_from(data, command_offset + ENQUEUE_HEAD.size))
 
 
-def is_dead_letter(data: bytes, command_offset: int, *, or_by_link: bool = False) -> bool:
-    """Whether the messages of an enqueue command are dead letters of another queue.
-
-    With `or_by_link`, those that a link has brought count too. Their x-death may be missing or malformed.
-    """
+def is_dead_letter(data: bytes, command_offset: int) -> bool:
+    """Whether the messages of an enqueue command are dead letters, and so their x-death is not a client's."""
     if not has_options(data, command_offset):
         return False
     *_, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
     at = command_offset + ENQUEUE_HEAD.size + UID_BYTES * queues + OPTIONS_LENGTH.size
     source_uid = OPTIONS_STRUCT.unpack_from(data, at)[4]
-    if source_uid >= _MOVE_BIT and (move := options_of(data, command_offset).move) is not None:
-        return move.is_dead_letter
-    if or_by_link and source_uid & LINKED == LINKED:
-        return True
+    if source_uid >= _TRANSFER_BIT:
+        return options_of(data, command_offset).was_dead_letter
     return bool(source_uid) and not source_uid & NUMBERED_SOURCE_BIT
 
 

@@ -17,7 +17,7 @@ connection is then CLOSED. A channel still waits for the client's close-ok.
 from enum import Enum
 from typing import Final
 
-from node.protocols.amqp091.wire.link_methods import LinkPublishes, LinkRelease
+from node.protocols.amqp091.wire.link_methods import LinkDeadLetters, LinkPublishes, LinkRelease
 
 START_OK: Final = 10 << 16 | 11
 TUNE_OK: Final = 10 << 16 | 31
@@ -78,7 +78,7 @@ SESSION_METHODS: Final = frozenset(
         (40, (10, 20, 30, 40)),  # exchange.declare delete bind unbind
         (50, (10, 20, 30, 40, 50)),  # queue.declare bind purge delete unbind
         (60, (10, 20, 30, 70, 100, 110)),  # basic.qos consume cancel get recover-async recover
-        (LinkPublishes.class_id, (LinkPublishes.method_id, LinkRelease.method_id)),
+        (LinkPublishes.class_id, (LinkPublishes.method_id, LinkDeadLetters.method_id, LinkRelease.method_id)),
     )
     for method_id in method_ids
 )

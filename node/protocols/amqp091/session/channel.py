@@ -13,7 +13,7 @@ from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
 from node.protocols.amqp091.wire.body_frames import SHARED_BODY_BYTES_MIN, detach_body
-from node.protocols.amqp091.wire.link_methods import LinkDeliveries
+from node.protocols.amqp091.wire.link_methods import LinkDeadLetters, LinkDeliveries
 from node.protocols.amqp091.wire.methods import (
     BasicCancel,
     BasicConsume,
@@ -28,6 +28,7 @@ from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.link_consumer import LinkConsumer
 from node.session.flow_control.accounting import EVENT_BYTES
+from node.session.interfaces import LINK
 from node.session.pending_requests import Script
 
 _BASIC_RETURN_PREFIX = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
@@ -162,9 +163,16 @@ class AmqpChannel(ClientChannel):
             unacked.skip(count)
 
     def write_numbers(self, consumer: LinkConsumer, piece: Slice) -> None:
+        session = self.session
+        # Before anything is written, because it may have to wait for the messages.
+        are_dead_letters = session.kind is LINK and session.context.locator.are_dead_letters(
+            consumer.group, piece
+        )
         self.wire.send(
             LinkDeliveries(consumer.sequence_of(piece), piece.first_id, consumer.is_inherited(piece))
         )
+        if are_dead_letters:
+            self.wire.send(LinkDeadLetters())
 
     def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         number, tag, frame_max = self.wire.number, self.wire.unacked.skip(count), self._connection.frame_max

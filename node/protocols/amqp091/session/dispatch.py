@@ -16,6 +16,7 @@ from node.protocols.amqp091.wire.link_methods import (
     DUE_S_MAX,
     DUE_TIMES_QUEUE,
     INCARNATIONS_ARGUMENT,
+    LinkDeadLetters,
     LinkPublishes,
     LinkRelease,
 )
@@ -217,6 +218,7 @@ _HANDLERS: dict[type[methods.Method], Callable[..., Script | None]] = {
     methods.ConfirmSelect: lambda channel, _: channel.answer(methods.ConfirmSelectOk()),
     methods.ChannelFlow: lambda channel, method: channel.answer(methods.ChannelFlowOk(method.active)),
     LinkPublishes: links.number_publishes,
+    LinkDeadLetters: links.mark_dead_letters,
     LinkRelease: links.release,
     # A method of AMQP 0-8. The ticket in the answer means nothing.
     methods.AccessRequest: lambda channel, _: channel.answer(methods.AccessRequestOk(1)),

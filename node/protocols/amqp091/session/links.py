@@ -8,6 +8,7 @@ from node.protocols.amqp091.wire.link_methods import (
     INCARNATIONS_ARGUMENT,
     LINK_ARGUMENT,
     SUBSCRIBERS_QUEUE,
+    LinkDeadLetters,
     LinkIncarnations,
     LinkPublishes,
     LinkRelease,
@@ -17,6 +18,7 @@ from node.protocols.amqp091.wire.methods import BasicConsume
 from node.session.access.access_control import has_tag, require_access
 from node.session.channels.consume import NEEDS_UPGRADE
 from node.session.delivery.stream_reader import StreamReader
+from node.session.interfaces import LINK
 from node.session.pending_requests import Script
 from node.session.publishing.numbering import NUMBER_MAX, Numbering
 from node.session.topology.lookup import find_queue
@@ -62,6 +64,14 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
         numbering.follow(channel.numbering)
     channel.numbering = numbering
     session.keeps_original = True  # type: ignore[misc]  # AmqpSession has the slot
+
+
+def mark_dead_letters(channel: AmqpChannel, _method: LinkDeadLetters) -> None:
+    """A redrive will follow their x-death. Until all nodes can read that mark, they arrive without it."""
+    session = channel.session
+    if session.kind is not LINK or not isinstance(channel.numbering, Numbering):
+        raise AccessRefused("only a link of this cluster may publish dead letters")
+    channel.numbering.are_dead_letters = session.node.metadata.version >= Capability.LINKED_DEAD_LETTERS
 
 
 def release(channel: AmqpChannel, method: LinkRelease) -> Script:

@@ -58,6 +58,14 @@ class LinkPublishes(Method):
     queue: Shortstr = ""
 
 
+@amqp_method("link.dead-letters", _CLASS, 21)
+class LinkDeadLetters(Method):
+    """Behind `LinkDeliveries` or `LinkPublishes`: the messages with those numbers are dead letters of this vhost.
+
+    It passes only between a node and the local ends of its own links. Nobody else's word for it is taken.
+    """
+
+
 @amqp_method("link.unroutable", _CLASS, 30)
 class LinkUnroutable(Method):
     """From the server, instead of basic.return: why the mandatory message with this confirm number gets a nack."""

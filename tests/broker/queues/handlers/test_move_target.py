@@ -62,7 +62,9 @@ def test_delayed_messages_need_no_room() -> None:
 
 def test_moved_message_is_a_dead_letter_only_if_it_was_one() -> None:
     for was_one in (False, True):
-        data = b"".join(enqueue_with([UID], 1, source_uid=SOURCE, bcc=b"keys", move=Move(4, was_one)))
+        data = b"".join(
+            enqueue_with([UID], 1, source_uid=SOURCE, bcc=b"keys", move=Move(4), was_dead_letter=was_one)
+        )
         assert commands.is_dead_letter(bytes(HEADER_BYTES) + data, HEADER_BYTES) is was_one
         assert commands.options_of(data, 0).bcc == b"keys"
 

@@ -14,8 +14,10 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.broker.queues import commands
 from node.broker.queues.commands.links import sequence_of, skip_numbers
+from node.broker.queues.death_headers import queues_of_deaths
 from node.broker.queues.move_room import takes_every_move
 from node.broker.version import Capability
+from node.errors import AccessRefused
 from node.limits import DELIVER_AT_MS_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import ExactModel, LongCount, Model, Size, takes
@@ -30,8 +32,8 @@ from node.management.view.node import NodeView
 from node.message import codec
 from node.message.dumped import BATCH_MESSAGES_MAX, DumpedMessage, unpack_messages
 from node.message.loadable import LoadLimits
-from node.message.records import Record, read_truncated
-from node.session.publishing.loading import with_checked_deaths
+from node.message.properties import decode_only_headers
+from node.message.records import Record, raw_fields_of, read_truncated
 from node.session.publishing.numbering import NUMBER_MAX
 from node.system.cooperative import yield_if_due
 
@@ -75,9 +77,16 @@ class QueueLoads(Resource, path="queues/{vhost}/{queue}/loads"):
     """What `warren load` may store in a queue or stream."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
-        """Get the limits of a message. `user_id` is the only one that it may name, and null if it may name any."""
+        """Get the limits of a message. `user_id` is the only one that it may name, and null if it may name any.
+
+        With `checks_deaths`, the caller needs the permission to write to each queue in the x-death of a dead letter.
+        """
         record = await _target(request)
-        return {**_limits_of(request)._asdict(), "takes_all": takes_every_move(record.settings)}
+        return {
+            **_limits_of(request)._asdict(),
+            "takes_all": takes_every_move(record.settings),
+            "checks_deaths": _checks_deaths(request),
+        }
 
 
 class PreviewLoad(Resource, path="dry-run/queues/{vhost}/{queue}/loads", serves_retired=True):
@@ -171,6 +180,11 @@ def _limits_of(request: ApiRequest) -> LoadLimits:
     )
 
 
+def _checks_deaths(request: ApiRequest) -> bool:
+    """An administrator could take the permission for any queue."""
+    return not request.has_tag(Tag.ADMINISTRATOR)
+
+
 def _offered(message: DumpedMessage) -> tuple[Record, int]:
     """As `room_for` takes it."""
     return read_truncated(message.record, 0, 0)[:2]
@@ -200,8 +214,8 @@ async def _next_number(request: ApiRequest, record: QueueRecord) -> int:
 
 
 async def _checked_messages(request: ApiRequest) -> list[DumpedMessage]:
-    """Those of the body. Raises 400."""
-    limits, messages = _limits_of(request), list[DumpedMessage]()
+    """Those of the body. Raises 400, or 401."""
+    limits, messages, allowed = _limits_of(request), list[DumpedMessage](), set[str]()
     try:
         for message in unpack_messages(request.content or b""):
             if len(messages) == BATCH_MESSAGES_MAX:
@@ -211,10 +225,35 @@ async def _checked_messages(request: ApiRequest) -> list[DumpedMessage]:
                 raise ValueError("a message is malformed")
             if refusal := limits.refusal_of(record):
                 raise ValueError(refusal)
-            messages.append(with_checked_deaths(message))
+            if message.is_dead_letter:
+                message = await _checked_dead_letter(request, message, allowed)
+            messages.append(message)
             await yield_if_due()
     except ValueError as error:
         raise errors.bad_request(str(error)) from None
     if not messages:
         raise errors.bad_request("the body has no message")
     return messages
+
+
+async def _checked_dead_letter(
+    request: ApiRequest, message: DumpedMessage, allowed: set[str]
+) -> DumpedMessage:
+    """A redrive follows its x-death with the rights of another user, and after a move it may follow any entry.
+
+    An x-death that no broker could have written is a client's. `allowed` collects the queues that were checked.
+    """
+    queues = queues_of_deaths(decode_only_headers(raw_fields_of(message.record)[1]))
+    if queues is None:
+        return message._replace(is_dead_letter=False)
+    for name in queues:
+        if name not in allowed and _checks_deaths(request):
+            try:
+                await request.require_access("write", "queue", name)
+            except AccessRefused:
+                raise errors.not_allowed(
+                    f"the x-death of a dead letter names queue {name!r}, to which a redrive could send it: "
+                    "get the permission to write to that queue, or delete the field dead_letter"
+                ) from None
+            allowed.add(name)
+    return message

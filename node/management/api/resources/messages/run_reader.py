@@ -125,7 +125,7 @@ def read_run_messages(
     for start, found in commands.find_all(data, command_offset, first, count):
         if found.data:
             offset = found.offset
-            is_dead_letter = commands.is_dead_letter(found.data, found.command_offset, or_by_link=True)
+            is_dead_letter = commands.is_dead_letter(found.data, found.command_offset)
             for number in range(start, start + found.messages):
                 message, offset = read_record(found.data, offset)
                 yield number, message, is_dead_letter

@@ -344,7 +344,7 @@ class FoundMessage(NamedTuple):
         cursor: points at this message.
         run: the run that contains it.
         ts: enqueue time, in ms since the epoch.
-        is_dead_letter: it came as a dead letter or by a link, so its x-death, if any, comes from a broker.
+        is_dead_letter: it came as a dead letter, so its x-death is not a client's.
         size_bytes: of the whole body. `record` may have only its beginning.
         moved_provenance: None if its queue has never moved.
     """
