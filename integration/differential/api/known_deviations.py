@@ -116,6 +116,10 @@ FIELD_RULES: list[tuple[FieldRule, str]] = [
     (_bytes_in_definitions, "definitions show bytes that are not UTF-8"),
     (_void_or_decimal, "the HTTP API shows void"),
     (lambda _, found: found == (".properties", [], {}), "a message without properties"),
+    (
+        lambda request, found: request.follows_look and found == (".redelivered", True, False),
+        "a get with `ack_requeue_true`",
+    ),
     (_cleared_limits, "the limits of a virtual host are also a parameter"),
 ]
 INTEGERS = "whole numbers in JSON become"

@@ -29,6 +29,7 @@ class Request(NamedTuple):
         body: is sent as JSON; bytes as they are.
         user: who asks.
         is_spoilt: the body is wrong on purpose.
+        follows_look: an earlier get with `ack_requeue_true` has looked at the messages of this queue.
     """
 
     method: str
@@ -36,6 +37,7 @@ class Request(NamedTuple):
     body: Any = None
     user: str = "guest"
     is_spoilt: bool = False
+    follows_look: bool = False
 
     def __str__(self) -> str:
         body = "" if self.body is None else f" {json.dumps(self.body, default=repr)}"
@@ -58,6 +60,7 @@ class RequestGenerator:
             *(self._topic_permission, self._user, self._vhost, self._limit, self._parameter),
             *(self._read, self._read, self._read, self._read),
         )
+        self._looked_at: set[str] = set()
         self._is_odd = seed % 2 == 0
         self._caller = rng.choice((*self.users, "guest", "guest"))
 
@@ -76,6 +79,7 @@ class RequestGenerator:
         made += [
             Request("PUT", f"queues/{vhost}/q", {"durable": True}),
             Request("PUT", f"exchanges/{vhost}/x", {"type": "topic"}),
+            *_look_and_take(vhost),
         ]
         for _ in range(LENGTH):
             request = self._rng.choice(self._kinds)()
@@ -195,14 +199,17 @@ class RequestGenerator:
         )
 
     def _get(self) -> Request:
-        # Not ack_requeue_true, after which only RabbitMQ calls the messages redelivered.
-        modes = ("ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
+        modes = ("ack_requeue_true", "ack_requeue_false", "reject_requeue_true", "reject_requeue_false")
         body = {
             "count": 3,
             "ackmode": self._rng.choice(modes),
             "encoding": self._rng.choice(("auto", "base64")),
         }
-        return Request("POST", self._at("queues", self._rng.choice(self._queues), "get"), body)
+        path = self._at("queues", self._rng.choice(self._queues), "get")
+        request = Request("POST", path, body, follows_look=path in self._looked_at)
+        if body["ackmode"] == "ack_requeue_true":
+            self._looked_at.add(path)
+        return request
 
     def _policy(self) -> Request:
         rng = self._rng
@@ -315,3 +322,14 @@ def _permission(configure: str, write: str, read: str) -> dict[str, str]:
 def part(text: str) -> str:
     """A name as a part of a path."""
     return quote(text, safe="")
+
+
+def _look_and_take(vhost: str) -> list[Request]:
+    """Drawn gets seldom find a message twice."""
+    message = {"properties": {}, "routing_key": "q", "payload": "hello", "payload_encoding": "string"}
+    path, get = f"queues/{vhost}/q/get", {"count": 3, "encoding": "auto"}
+    return [
+        Request("POST", f"exchanges/{vhost}/amq.default/publish", message),
+        Request("POST", path, {**get, "ackmode": "ack_requeue_true"}),
+        Request("POST", path, {**get, "ackmode": "ack_requeue_false"}, follows_look=True),
+    ]
