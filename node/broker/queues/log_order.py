@@ -46,14 +46,18 @@ class _Source(NamedTuple):
 
 
 def browse_by_place(
-    queue: Queue, states: Container[MessageState], start: Place
+    queue: Queue, states: Container[MessageState], start: Place, runs_needed: Callable[[], int]
 ) -> Iterator[list[BrowsedRun]]:
-    """Like `browse`. Only the place, the due time and the holder in a position mean something."""
+    """Like `browse`. Only the place, the due time and the holder in a position mean something.
+
+    `runs_needed` estimates how many more the caller will take, so that no window reaches far beyond those.
+    """
     first, runs_max = start[LOG_INDEX], WINDOW_RUNS_MIN
     while first < _LAST_INDEX:
         sources = yield from empty_steps(_sources_from(queue, states, first))
         overlapping = bisect_right(sources, sources[0].high, key=attrgetter("low")) if sources else 0
-        runs_max = min(max(runs_max, overlapping * WINDOW_RUNS_PER_SOURCE), WINDOW_RUNS_MAX)
+        runs_max = max(runs_max, overlapping * WINDOW_RUNS_PER_SOURCE)
+        runs_max = min(runs_max, runs_needed() + WINDOW_RUNS_MIN, WINDOW_RUNS_MAX)
         last = yield from empty_steps(_end_of_window(sources, first, runs_max))
         window: list[tuple[tuple[int, ...], BrowsedRun]] = []
         for source in sources:

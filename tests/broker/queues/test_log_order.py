@@ -1,7 +1,7 @@
 """A browse by place meets each message once, whatever happens to the queue between its steps and its pages."""
 
 import random
-from itertools import chain
+from itertools import chain, islice
 
 import pytest
 
@@ -11,6 +11,7 @@ from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.queues.state.returned import Place
 from tests.broker.queues.driver import Driver, config, enqueue_with
 from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks
+from tests.counting import counted
 
 STATES = (MessageState.HELD, MessageState.READY, MessageState.DELAYED)
 KINDS = {
@@ -61,7 +62,7 @@ def test_each_message_is_met_once(kind: str, seed: int, monkeypatch: pytest.Monk
     start: Place | None = (0, 0, 0)
     while start is not None:
         queue, page = chance.choice(list(driver.machines.values())).stored_queues()[Q], list[Place]()
-        for step in log_order.browse_by_place(queue, STATES, start):
+        for step in log_order.browse_by_place(queue, STATES, start, lambda: 8):
             page += [cursor_after(run, at)[3:] for run in step for at in range(run.messages)]
             if chance.random() < 0.2:
                 disturb(driver, chance)
@@ -70,3 +71,18 @@ def test_each_message_is_met_once(kind: str, seed: int, monkeypatch: pytest.Monk
         met += page[:7]
         start = page[7] if len(page) > 7 else None
     assert met == expected
+
+
+def test_no_window_reaches_far_beyond_the_runs_that_are_needed() -> None:
+    lines = []
+    for count in (4000, 12_000):
+        driver = Driver()
+        driver.queue(Q)
+        for _ in range(count // 100):
+            driver.run(*[enqueue_with([Q], 1, delay_ms=60_000) for _ in range(100)])
+        queue = driver.machine.stored_queues()[Q]
+        with counted() as work:
+            steps = log_order.browse_by_place(queue, STATES, (0, 0, 0), lambda: 2000)
+            assert len(list(islice(chain.from_iterable(steps), 2000))) == 2000
+        lines.append(work.lines)
+    assert lines[1] < 1.2 * lines[0]

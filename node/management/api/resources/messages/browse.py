@@ -22,6 +22,7 @@ from node.management.api.resource import LARGE_MESSAGE_BYTES, Payload, Resource
 from node.management.api.resources.connections import visible_consumers
 from node.management.api.resources.messages.amqp10 import show_amqp10
 from node.management.api.resources.messages.bounds import Bound
+from node.management.api.resources.messages.demand import Demand
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.moved_ids import translate
 from node.management.api.resources.messages.payloads import show_payload
@@ -94,6 +95,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
             ordered_states={"queue": None, "log": (), "complete": tuple(MessageState)}[params.order],
             count=count,
             body_bytes_max=min(truncate, PAGE_BYTES_MAX),
+            page_bytes_max=PAGE_BYTES_MAX,
         )
         now_ms = request.view.log_time(record.group)
         messages: list[dict[str, Any]] = []
@@ -207,11 +209,12 @@ async def search_in(
     ordered_states: tuple[MessageState, ...] | None = None,
     count: int,
     body_bytes_max: int,
+    page_bytes_max: int = sys.maxsize,
 ) -> OpenSearch:
     """The requested search, restricted to `states`. Raises 400.
 
-    The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body. For
-    `ordered_states` see `Filters`.
+    The caller takes at most `count` matches and looks at one more. It needs `body_bytes_max` of each body, and stops
+    at `page_bytes_max`. For `ordered_states` see `Filters`.
     """
     filters = filters_in(record, params, states)
     is_retained = MessageState.RETAINED in filters.states
@@ -240,7 +243,9 @@ async def search_in(
     if bound is not None:
         filters = replace(filters, end=bound.place.place, now_ms=bound.began_ms)
     if record.group in request.view.shards:
-        return OpenSearch(local_search(request.view, record.group, record.uid, filters, cursor), bound)
+        local = local_search(request.view, record.group, record.uid, filters, cursor)
+        local.demand = Demand(count + 1, page_bytes_max, body_bytes_max)
+        return OpenSearch(local, bound)
     search = RemoteSearch(
         stats, record, filters, cursor, matches_max=count + 1, body_bytes_max=body_bytes_max
     )

@@ -48,6 +48,7 @@ class DumpMessages(Resource, path="queues/{vhost}/{queue}/dump", is_long=True):
             ordered_states=tuple(MessageState),
             count=count,
             body_bytes_max=sys.maxsize,
+            page_bytes_max=PAGE_BYTES_MAX,
         )
         ids: list[str] = []
         packed: list[bytes] = []

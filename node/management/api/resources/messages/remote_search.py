@@ -10,6 +10,7 @@ from typing import Any, Final
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import BrowsedRun, MessageState
 from node.broker.queues.commands.provenance import Provenance
+from node.management.api.resources.messages.demand import Demand
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search
 from node.management.queries import read_row
@@ -125,6 +126,7 @@ async def answer_search(view: NodeView, query: MessageSearch) -> AsyncIterator[l
     search.left, search.left_bytes = query.budget
     search.ends_s = time.monotonic() + QUERY_TIME_BUDGET_S
     matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else RESPONSE_BYTES_MAX
+    search.demand = Demand(matches_left, left_bytes, body_bytes_max)
     part: list[Any] = [[group]]
     part_bytes = 0
     async with aclosing(search.results()) as matches:

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
-from node.broker.queues.browse import RUNS_AT_ONCE, BrowsedRun
+from node.broker.queues.browse import BrowsedRun
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
 from node.message.records import Record, read_record
@@ -19,7 +19,6 @@ from node.system.cooperative import yield_if_due
 
 BATCH_BYTES_MAX: Final = 16 << 20
 """Of the messages of one batch. Those beyond it are read when their turn comes."""
-BATCH_GROWTH: Final = 3
 SHORT_RUN_MESSAGES_MAX: Final = 16
 """A longer run is worth an entry's load of its own."""
 
@@ -33,7 +32,7 @@ class RunContent(NamedTuple):
 
 
 class Batches:
-    """Those of one search. They begin small, because it may need only a few messages."""
+    """Those of one search. The first step that jumps is read run by run, which shows what the messages are like."""
 
     def __init__(
         self,
@@ -44,17 +43,18 @@ class Batches:
         self._entry_at = entry_at
         self._await_disk_read = await_disk_read
         self._generation = generation
-        self._runs_min = 0
+        self._has_jumped = False
+        self._read_messages = self._read_bytes = 0
         self._contents: dict[BrowsedRun, RunContent] = {}
 
     def gather(
-        self, steps: Iterable[list[BrowsedRun]], runs_max: Callable[[], int]
+        self, steps: Iterable[list[BrowsedRun]], runs_needed: Callable[[], int]
     ) -> Iterator[list[BrowsedRun]]:
         """Join the steps of a browse into batches. An empty step stands for each that is held back."""
         batch: list[BrowsedRun] = []
         for step in steps:
             batch += step
-            if len(batch) < min(self._runs_min, runs_max()):
+            if self._has_jumped and len(batch) < runs_needed() and self._has_room_for(len(batch)):
                 yield []
                 continue
             yield batch
@@ -67,8 +67,8 @@ class Batches:
         self._contents = {}
         if indexes == sorted(indexes):
             return
-        if not self._runs_min:
-            self._runs_min = RUNS_AT_ONCE
+        if not self._has_jumped:
+            self._has_jumped = True
             return
         room_bytes, entry, index = BATCH_BYTES_MAX, None, 0
         for run in sorted(batch, key=lambda each: each.position[3]):
@@ -81,13 +81,21 @@ class Batches:
                 content = content_of(entry, run, self._generation)
                 messages = list(content.messages)
                 self._contents[run] = content._replace(messages=messages)
-                room_bytes -= sum([len(record.header) + len(record.body) for _, record, _ in messages])
+                size_bytes = sum([len(record.header) + len(record.body) for _, record, _ in messages])
+                room_bytes -= size_bytes
+                self.note_read(size_bytes, len(messages))
             await yield_if_due()
-        if (BATCH_BYTES_MAX - room_bytes) * BATCH_GROWTH <= BATCH_BYTES_MAX:
-            self._runs_min = len(batch) * BATCH_GROWTH
+
+    def note_read(self, size_bytes: int, messages: int = 1) -> None:
+        """The mean size of what was read says how many runs fit into a batch."""
+        self._read_messages += messages
+        self._read_bytes += size_bytes
 
     def take(self, run: BrowsedRun) -> RunContent | None:
         return self._contents.pop(run, None)
+
+    def _has_room_for(self, runs: int) -> bool:
+        return runs * self._read_bytes < BATCH_BYTES_MAX * self._read_messages
 
     async def _load_entry(self, index: int, may_go_on: Callable[[], bool]) -> Entry | None:
         while may_go_on():

@@ -46,6 +46,7 @@ from node.management.api.parsing.models import (
     check_unicode,
     is_number,
 )
+from node.management.api.resources.messages.demand import Demand
 from node.management.api.resources.messages.run_reader import Batches, RunContent, content_of, is_lost
 from node.management.view.node import NodeView
 from node.message.field_types import Decimal, shown
@@ -390,6 +391,7 @@ class Search:
         left, left_bytes: how many more messages and bytes it may read.
         ends_s: it stops soon after this monotonic time.
         generation: of the queue.
+        demand: what the caller will take. It only says how far to read ahead.
     """
 
     def __init__(
@@ -406,6 +408,7 @@ class Search:
         self.left = SEARCHED_MAX
         self.left_bytes = SEARCHED_BYTES_MAX
         self.ends_s = math.inf
+        self.demand = Demand()
         # The index of the last entry, and whether it may have the wanted id.
         self._last_scanned_entry = (0, True)
         self._has_advanced = False
@@ -443,8 +446,10 @@ class Search:
                         return
                 for message in messages:
                     if message is not None:
+                        self.demand.note_match(message.record)
                         yield message
                     await yield_if_due()
+                self.demand.passed_messages += run.messages
                 if self._is_within(run) or self._group not in self._view.queues:
                     return
         self.cursor = None
@@ -479,11 +484,14 @@ class Search:
                 if state >= first.state:
                     self.cursor = first if state == first.state else Cursor(state)
                     steps = browse(queue, state, self.cursor.position, self.cursor.behind)
-                    yield from self._batches.gather(steps, lambda: self.left)
+                    yield from self._batches.gather(steps, self._runs_needed)
             first = Cursor(filters.states[0], number=0, is_by_place=True)
         if is_complete:
             self.cursor = first
-            yield from browse_by_place(queue, filters.states, first.position[3:])
+            yield from browse_by_place(queue, filters.states, first.position[3:], self._runs_needed)
+
+    def _runs_needed(self) -> int:
+        return min(self.demand.messages_needed(), self.left)
 
     def _begin(self, run: BrowsedRun) -> bool:
         """Move the cursor to a run. Returns whether it may be read.
@@ -545,8 +553,10 @@ class Search:
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
                 return
+            size_bytes = len(message.header) + len(message.body)
             self.left -= 1
-            self.left_bytes -= len(message.header) + len(message.body)
+            self.left_bytes -= size_bytes
+            self._batches.note_read(size_bytes)
             at = record_number - record
             cursor = self._advance(run, number, at)
             self._advance(run, number, at + 1)
