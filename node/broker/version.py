@@ -137,6 +137,7 @@ class Capability:
     LINKED_DEAD_LETTERS = Behaviour.RELEASE_1_3  # a dead letter stays one when a link brings it
     TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
+    MIGRATION_RELAYS = Behaviour.RELEASE_1_3  # a shovel can hand its messages to subscribers alone
 
     # `cluster` lies below this module, so it dates and describes its own capabilities.
     BACKUPS = Behaviour(version.BACKUPS)

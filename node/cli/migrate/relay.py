@@ -40,7 +40,6 @@ SUBSCRIBERS_BACK_NOTE: Final = (
     "published on their own broker: move them together with their publishers"
 )
 _MQTT_EXCHANGE: Final = "amq.topic"
-_RELEASES_WITHOUT_RELAYS: Final = ("0.", "1.0.", "1.1.", "1.2.")
 
 
 class Relays:
@@ -129,7 +128,7 @@ class Relays:
                 yield present[route]
 
     def _declare(self, vhost: str) -> None:
-        if any(map(_lacks_relays, self._new_broker.nodes())):
+        if not self._new_broker.api.get("overview").get("takes_relays"):
             raise RequestError("that needs release 1.3 on all of Warren's nodes")
         arguments = {
             PURPOSE_ARGUMENT: RELAY_PURPOSE,
@@ -178,8 +177,3 @@ def _mqtt_routes(broker: Broker, vhost: str) -> list[Route]:
     if page["next"] or any(len(key.encode()) > NAME_BYTES_MAX for key in keys):
         keys = {"#"}
     return [Route(_MQTT_EXCHANGE, key) for key in sorted(keys)]
-
-
-def _lacks_relays(node: Item) -> bool:
-    versions = [each["version"] for each in node.get("applications", ()) if each["name"] == "warren"]
-    return any(each.startswith(_RELEASES_WITHOUT_RELAYS) for each in versions)

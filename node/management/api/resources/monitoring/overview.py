@@ -4,6 +4,7 @@ from typing import Any
 
 import node
 from node.broker.exchanges.exchange_type import ExchangeType
+from node.broker.version import Capability
 from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
@@ -63,6 +64,7 @@ class Overview(Resource, path="overview"):
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
             "retirement": (status.standby or {}).get("retirement"),
+            "takes_relays": request.metadata.version >= Capability.MIGRATION_RELAYS,
         }
         for protocol in PROTOCOL_STATS:
             overview |= protocol.overview(request.view, [each.protocol for each in request.node.ports])
