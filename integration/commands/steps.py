@@ -22,7 +22,7 @@ def browse(scene, queue, _file):
     assert sorted(name_in(each["payload"]) for each in shown) == names(selected), chosen
 
 
-def change(scene, words, selected, possible, *, has_count=True):
+def change(scene, words, selected, possible, *, has_count=True, without_room=0):
     """Returns how many messages it says it has changed. `possible`: how many of the selected ones it can change."""
     count = scene.chance.choice([None, None, None, 1, 7]) if has_count else None
     words = [*words, "--all", *(["--count", count] if count else [])]
@@ -36,7 +36,9 @@ def change(scene, words, selected, possible, *, has_count=True):
         assert result.code == 0, result
     else:
         assert result.code == 1, result
-        assert f"{len(selected) - result.count} selected message" in result.err, result
+        # Of those without room, --count has selected only as many as it takes to reach the count.
+        beyond_count = max(possible + without_room - count, 0) if count else 0
+        assert f" {len(selected) - result.count - beyond_count} selected message" in result.err, result
     if preview is not None:
         assert (preview.code, preview.count) == (result.code, result.count), (preview, result)
     return result.count
@@ -69,7 +71,8 @@ def move(scene, queue, _file):
     # Delayed messages come last, and also leave room for the delayed ones that the target has.
     room_for_delayed = max(room - len(ready) - len(scene.inside(target, "delayed")), 0)
     possible = min(len(ready), room) + min(len(movable(selected)) - len(ready), room_for_delayed)
-    done = change(scene, ["move", queue, "--to", target, *chosen.words], selected, possible)
+    words = ["move", queue, "--to", target, *chosen.words]
+    done = change(scene, words, selected, possible, without_room=len(movable(selected)) - possible)
     moved = departed(scene, queue, before, movable(selected), done)
     for message in moved:
         message.queue = target
