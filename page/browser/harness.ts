@@ -77,6 +77,22 @@ function isOwn(url: string): boolean {
   return url.startsWith(PAGE) || url.startsWith(`blob:${PAGE}`);
 }
 
+/** A request beside the page, as a colleague or a script makes it. Returns the parsed body, and throws on an error status. */
+export async function api<T = any>(method: string, path: string, body?: unknown): Promise<T> {
+  const headers = { authorization: `Basic ${btoa("guest:guest")}`, "content-type": "application/json" };
+  const response = await fetch(`${PAGE}api/${path}`, { method, headers, body: body === undefined ? null : JSON.stringify(body) });
+  const text = await response.text();
+  assert.ok(response.ok, `${method} ${path}: ${response.status} ${text}`);
+  return text === "" ? (null as T) : JSON.parse(text);
+}
+
+/** Open a view afresh, logged in as guest. */
+export async function visit(address: string): Promise<void> {
+  if (!page.url().startsWith(PAGE)) return openAndLogIn(address);
+  await page.goto(`${PAGE}${address}`);
+  await page.reload();
+}
+
 /** Have integration/page/browser.py run a command on the cluster, such as `kill n3`, and wait for it. */
 export async function control(command: string): Promise<void> {
   console.log(`control ${command}`);

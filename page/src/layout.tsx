@@ -3,8 +3,10 @@ import { ApiError } from "./api/client";
 import { loadOverview, type ClusterOverview } from "./api/overview";
 import { Alarms } from "./components/alarms";
 import { alarmsOf } from "./components/alarms/merge";
+import { ConfirmDialog, pendingQuestion } from "./components/confirm-dialog";
 import { Header } from "./components/header";
 import { LoadStatus } from "./components/load-status";
+import { Outcome } from "./components/outcome";
 import { RetirementBanner } from "./components/retirement-banner";
 import { AdminPage } from "./pages/admin";
 import { CLUSTER_TABS, ClusterPage } from "./pages/cluster";
@@ -58,7 +60,9 @@ export function Layout() {
             {page ?? <OverviewPage overview={overview.value} alarms={alarms} />}
           </>
         )}
+        <Outcome />
       </main>
+      {pendingQuestion.value && <ConfirmDialog of={pendingQuestion.value} />}
     </OwnPermissions.Provider>
   );
 }

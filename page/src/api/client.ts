@@ -1,5 +1,5 @@
 /** The client of the node's public HTTP API. Every request of the page goes through this file. */
-import { cachedResponse } from "./response-cache";
+import { cachedResponse, type WatchResponse } from "./response-cache";
 import { awaitLogin, expire, login as currentLogin, renewOrExpire } from "../state/session";
 
 /** Longer than a node lets a request wait for the provider. */
@@ -18,17 +18,37 @@ export interface RequestOptions {
   /** A Blob or a form is sent as it is, anything else as JSON. */
   body?: unknown;
   signal?: AbortSignal;
+  /** Change the object only if it still has this `etag`. Otherwise the error has the kind "conflict". */
+  ifMatch?: string;
+  /** Only create the object. If it is there, the error has the kind "exists". */
+  isNew?: boolean;
+}
+
+/** An object with the version in which it was read. */
+export interface Tagged {
+  etag: string;
 }
 
 /** Request JSON. The path is given as unencoded segments: `["queues", "/", "orders"]`. */
 export async function request<T>(path: readonly string[], options: RequestOptions = {}): Promise<T> {
+  return (await requestResponse(path, options)).body as T;
+}
+
+/** Request an object that the user may go on to change. */
+export async function requestTagged<T extends object>(path: readonly string[], options: RequestOptions = {}): Promise<T & Tagged> {
+  const { body, etag = "" } = await requestResponse(path, options);
+  return { ...(body as T), etag };
+}
+
+async function requestResponse(path: readonly string[], options: RequestOptions): Promise<WatchResponse> {
   const cached = options.method === undefined ? cachedResponse(apiUrl(path, options.query), options.signal) : undefined;
   if (cached !== undefined) {
-    if (cached.status < 400) return cached.body as T;
+    if (cached.status < 400) return cached;
     throw new ApiError(cached.status, String((cached.body as { reason?: unknown } | null)?.reason));
   }
   const response = await fetchResponse(path, options);
-  return (response.status === 200 ? await response.json() : null) as T;
+  const { status, headers } = response;
+  return { status, body: status === 200 ? await response.json() : null, etag: headers.get("ETag") ?? undefined };
 }
 
 /**
@@ -43,6 +63,7 @@ export async function fetchResponse(path: readonly string[], options: RequestOpt
     const response = await send(apiUrl(path, options.query), login?.authorization ?? "", options);
     if (response.ok) return response;
     const { error, reason, fields } = await parseError(response);
+    if (response.status === 412) throw new ApiError(412, reason, fields, options.isNew ? "exists" : "conflict");
     // A missing permission is "not_authorised", with an s; bad credentials are "not_authorized".
     if (response.status !== 401 || error !== "not_authorized" || login === null) {
       throw new ApiError(response.status, reason, fields, error);
@@ -91,7 +112,9 @@ async function send(url: string, authorization: string, options: RequestOptions)
       method: options.method ?? "GET",
       // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
       // Prefer: the page can show a queue or a total that lacks the numbers of a shard.
-      headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient" },
+      headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient", ...conditionOf(options) },
+      // An ETag stands for what a form can change, so a response with the same one may have other numbers.
+      cache: "no-store",
       // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
       credentials: "omit",
       body: options.body instanceof Blob || options.body instanceof URLSearchParams ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
@@ -101,6 +124,10 @@ async function send(url: string, authorization: string, options: RequestOptions)
     options.signal?.throwIfAborted();
     throw new ApiError(0, String(error));
   }
+}
+
+function conditionOf({ isNew, ifMatch }: RequestOptions): Record<string, string> {
+  return isNew ? { "If-None-Match": "*" } : ifMatch === undefined ? {} : { "If-Match": ifMatch };
 }
 
 async function parseError(response: Response): Promise<{ error: string; reason: string; fields?: Record<string, string> }> {

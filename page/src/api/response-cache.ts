@@ -2,6 +2,7 @@
 export interface WatchResponse {
   status: number;
   body: unknown;
+  etag: string | undefined;
 }
 
 export const responses = new Map<string, WatchResponse>();

@@ -24,8 +24,8 @@ export async function watch(
       const [, name, data = ""] = /^event: (\w+)\ndata: ?(.*)$/.exec(event) ?? [];
       if (name === "round") onRound();
       if (name === "answer") {
-        const [number, status, body] = JSON.parse(data) as [number, number, unknown];
-        onResponse(urls[number] ?? "", { status, body });
+        const [number, status, body, etag] = JSON.parse(data) as [number, number, unknown, string?];
+        onResponse(urls[number] ?? "", { status, body, etag });
       }
     }
   }

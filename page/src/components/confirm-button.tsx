@@ -1,54 +1,25 @@
-/** A button that asks for confirmation first, and shows the error if the action fails. */
-import { useState } from "preact/hooks";
+/** A button that asks first. It asks and acts by the props that it had at the click, whatever comes later. */
 import type { Effects } from "../api/effects";
-import { useAction } from "../hooks/action";
-import { ConfirmDialog } from "./confirm-dialog";
+import type { Change } from "../hooks/action";
+import { ActionButton, type ButtonProps } from "./action-button";
+import { confirm } from "./confirm-dialog";
 import { EffectsView } from "./effects";
 
-interface Props {
-  /** The button's text. */
-  action: string;
-  /** The accessible name, where the text alone is ambiguous. */
-  label?: string;
+interface Props extends ButtonProps {
   /** A function is called on the click, so that it can quote current numbers. */
   question: string | (() => Promise<string>);
   /** A dry run, whose effects stand below the question. */
   onPreview?: () => Promise<Effects>;
-  onConfirm: () => Promise<unknown>;
+  onConfirm: Change;
   isPlain?: boolean;
 }
 
-export function ConfirmButton({ action, label, question, onPreview, onConfirm, isPlain = false }: Props) {
-  const [prompt, setPrompt] = useState<string | null>(null);
-  const [effects, setEffects] = useState<Effects>({});
-  const { error, run } = useAction();
-
+export function ConfirmButton({ question, onPreview, onConfirm, isPlain = false, ...button }: Props) {
   async function ask() {
-    if (onPreview !== undefined) setEffects(await onPreview());
-    setPrompt(typeof question === "string" ? question : await question());
+    const effects = await onPreview?.();
+    const text = typeof question === "string" ? question : await question();
+    return await confirm({ text, action: button.action, details: effects && <EffectsView of={effects} /> }) && onConfirm();
   }
 
-  return (
-    <>
-      <button
-        type="button"
-        class={isPlain ? "" : "danger"}
-        aria-label={label}
-        onClick={() => run(ask)}
-      >
-        {action}
-      </button>
-      <span role="alert" class="error">{error}</span>
-      {prompt !== null && (
-        <ConfirmDialog
-          text={prompt}
-          action={action}
-          onConfirm={() => { setPrompt(null); void run(onConfirm); }}
-          onCancel={() => setPrompt(null)}
-        >
-          <EffectsView of={effects} />
-        </ConfirmDialog>
-      )}
-    </>
-  );
+  return <ActionButton {...button} class={isPlain ? "" : "danger"} onAct={ask} />;
 }

@@ -1,6 +1,7 @@
 /** A labelled input with a hint and a validation error. */
 import type { ComponentChildren, LooseInputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
+import { useFieldError } from "../hooks/form";
 
 type InputAttribute = "value" | "defaultValue" | "required" | "maxLength" | "inputMode" | "autocomplete" | "spellcheck" | "onInput";
 
@@ -12,8 +13,10 @@ interface Props extends Pick<LooseInputHTMLAttributes<HTMLInputElement>, InputAt
   error?: string | undefined;
 }
 
-export function Field({ name, label, hint, error = "", isSecret = false, ...attributes }: Props) {
+export function Field({ name, label, hint, error: ownError, isSecret = false, ...attributes }: Props) {
   const id = useId();
+  const formError = useFieldError(name);
+  const error = ownError || formError;
   const input = {
     id,
     name,

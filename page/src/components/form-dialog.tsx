@@ -1,42 +1,43 @@
 /** A modal form. It stays open, and shows the error, if its request fails. */
 import type { ComponentChildren } from "preact";
-import { t } from "../i18n";
-import { useAction } from "../hooks/action";
+import type { Values } from "../hooks/form";
 import { useModal } from "../hooks/modal";
+import { t } from "../i18n";
+import { Form } from "./form";
+import { Submit } from "./submit";
 
 interface Props {
+  /** See `Form`. */
+  name?: string;
   title: string;
   about: string;
   /** The text of the submitting button. */
   action: string;
   isDestructive?: boolean;
   /** null: the form is not complete. */
-  onSubmit: (() => Promise<unknown>) | null;
+  onSubmit: ((values: Values) => Promise<unknown>) | null;
   onClose: () => void;
   children: ComponentChildren;
 }
 
-export function FormDialog({ title, about, action, isDestructive = false, onSubmit, onClose, children }: Props) {
+export function FormDialog({ name = "", title, about, action, isDestructive = false, onSubmit, onClose, children }: Props) {
   const dialog = useModal();
-  const { error, state, run, reset } = useAction();
 
-  async function submit(event: SubmitEvent) {
-    event.preventDefault();
-    if (onSubmit !== null && await run(onSubmit)) dialog.current?.close();
+  async function submit(values: Values) {
+    const result = onSubmit !== null && await onSubmit(values);
+    if (result !== false) dialog.current?.close();
+    return result;
   }
 
   return (
-    <dialog ref={dialog} class="form" aria-labelledby="dialog-title" onClose={onClose}>
-      <form onSubmit={submit} onInput={() => error !== "" && reset()}>
-        <h2 id="dialog-title">{title}</h2>
+    <dialog ref={dialog} class="form" aria-label={title} onClose={onClose}>
+      <Form name={name} title={title} onSubmit={submit}>
         <p class="hint">{about}</p>
         {children}
-        <p role="alert" class="error">{error}</p>
-        <div class="row">
+        <Submit action={action} class={isDestructive ? "danger" : "main"} isDisabled={onSubmit === null}>
           <button type="button" onClick={() => dialog.current?.close()}>{t.value.cancel}</button>
-          <button type="submit" class={isDestructive ? "danger" : "main"} disabled={onSubmit === null || state !== "idle"}>{action}</button>
-        </div>
-      </form>
+        </Submit>
+      </Form>
     </dialog>
   );
 }

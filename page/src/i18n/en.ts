@@ -2,6 +2,7 @@
 import { admin } from "./admin/en";
 import { connection, select } from "./connections/en";
 import { bindings, exchanges, topology } from "./exchanges/en";
+import { forms } from "./forms/en";
 import { links } from "./links/en";
 import { live } from "./live/en";
 import { log } from "./log/en";
@@ -25,6 +26,7 @@ export const en = {
     name: "Pages", overview: "Overview", queues: "Queues", exchanges: "Exchanges", connections: "Connections", mqtt: "MQTT", links: "Links",
     cluster: "Cluster", admin: "Admin",
   },
+  forms,
   admin,
   exchanges,
   bindings,

@@ -3,6 +3,7 @@ import { admin } from "./admin/ko";
 import type { Texts } from "./en";
 import { connection, select } from "./connections/ko";
 import { bindings, exchanges, topology } from "./exchanges/ko";
+import { forms } from "./forms/ko";
 import { links } from "./links/ko";
 import { live } from "./live/ko";
 import { log } from "./log/ko";
@@ -23,6 +24,7 @@ export const ko: Texts = {
   timeFormats: { relative: "상대 시간", local: "현지 시각", utc: "UTC" },
   themes: { system: "시스템 설정", light: "밝게", dark: "어둡게" },
   pages: { name: "페이지", overview: "개요", queues: "큐", exchanges: "익스체인지", connections: "연결", mqtt: "MQTT", links: "링크", cluster: "클러스터", admin: "관리" },
+  forms,
   admin,
   exchanges,
   bindings,

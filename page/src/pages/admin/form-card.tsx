@@ -19,7 +19,7 @@ interface Props {
 
 export function FormCard({ title, action, onSave, buttons, isInner = false, children }: Props) {
   const id = useId();
-  const { error, fields, state, run, clearFieldError } = useAction();
+  const { error, fields, state, run, noteInput } = useAction();
   const hasFieldErrors = Object.keys(fields).length > 0;
   const [isSaved, setSaved] = useState(false);
   const form = useRef<HTMLFormElement>(null);
@@ -30,7 +30,7 @@ export function FormCard({ title, action, onSave, buttons, isInner = false, chil
       ref={form}
       class={isInner ? "inner" : "card"}
       aria-labelledby={id}
-      onInput={(event) => event.target instanceof HTMLInputElement && clearFieldError(event.target.name)}
+      onInput={(event) => event.target instanceof HTMLInputElement && noteInput(event.target.name)}
       onSubmit={(event) => { event.preventDefault(); void run(async () => setSaved(await onSave(event) !== false)); }}
     >
       <h2 id={id}>{title}</h2>

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Effects, PolicyFix } from "../../api/effects";
-import { ConfirmDialog } from "../../components/confirm-dialog";
+import { answer, confirm } from "../../components/confirm-dialog";
 import { EffectsView } from "../../components/effects";
 import { t } from "../../i18n";
 import { formValues } from "../../hooks/action";
@@ -24,7 +24,6 @@ interface Props {
 export function PreviewedForm({ title, isInner = false, onPreview, onFix, onSave, children }: Props) {
   const { warnings: texts, save } = t.value.admin;
   const [shown, setShown] = useState<{ effects: Effects; isMade: boolean } | null>(null);
-  const [question, setQuestion] = useState<{ effects: Effects; answer: (isYes: boolean) => void } | null>(null);
 
   async function submit(event: SubmitEvent): Promise<boolean> {
     const form = formValues(event);
@@ -35,8 +34,7 @@ export function PreviewedForm({ title, isInner = false, onPreview, onFix, onSave
       return false;
     }
     const isSafe = !effects.warnings?.length && !effects.overridden?.length;
-    const isWanted = isSafe || await new Promise<boolean>((answer) => setQuestion({ effects, answer }));
-    setQuestion(null);
+    const isWanted = isSafe || await confirm({ text: texts.question, action: texts.confirm, details: <EffectsView of={effects} onFix={takeFix} /> });
     if (isWanted) {
       await onSave(form);
       setShown({ effects: { ...effects, warnings: [] }, isMade: true });
@@ -45,7 +43,7 @@ export function PreviewedForm({ title, isInner = false, onPreview, onFix, onSave
   }
 
   const takeFix = onFix && ((fix: PolicyFix) => {
-    question?.answer(false);
+    answer(false);
     setShown(null);
     onFix(fix);
   });
@@ -63,11 +61,6 @@ export function PreviewedForm({ title, isInner = false, onPreview, onFix, onSave
           </>
         )}
       </FormCard>
-      {question !== null && (
-        <ConfirmDialog text={texts.question} action={texts.confirm} onConfirm={() => question.answer(true)} onCancel={() => question.answer(false)}>
-          <EffectsView of={question.effects} onFix={takeFix} />
-        </ConfirmDialog>
-      )}
     </div>
   );
 }

@@ -1,7 +1,7 @@
 /** Actions on the selected messages: redrive, move, reschedule and delete. */
 import { useState } from "preact/hooks";
 import { change, type ActionResult, type MessageSelection, type MessageAction, type QueueName } from "../../api/messages";
-import { ConfirmDialog } from "../../components/confirm-dialog";
+import { confirm } from "../../components/confirm-dialog";
 import { t } from "../../i18n";
 import { errorMessage } from "../../i18n/error-message";
 import { count, parseDateTime, zone } from "../../i18n/format";
@@ -19,7 +19,6 @@ interface Props {
 export function MessageActions({ queue, selection, number, canMove, canReschedule, onDone }: Props) {
   const texts = t.value.messageActions;
   const [status, setStatus] = useState("");
-  const [isConfirming, setConfirming] = useState(false);
   const [isBusy, setBusy] = useState(false);
 
   async function perform(action: MessageAction) {
@@ -28,7 +27,6 @@ export function MessageActions({ queue, selection, number, canMove, canReschedul
       ...(refused ? [texts.refused(count(refused))] : []),
       ...(pending ? [texts.pending(count(pending))] : []),
     ].join(" "));
-    setConfirming(false);
     setBusy(true);
     try {
       showProgress(await change(queue, action, selection, showProgress));
@@ -70,18 +68,10 @@ export function MessageActions({ queue, selection, number, canMove, canReschedul
           {canReschedule && (
             <button type="button" onClick={() => perform({ do: "reschedule", delay_ms: 0 })}>{texts.now}</button>
           )}
-          <button type="button" class="danger" onClick={() => setConfirming(true)}>{texts.delete}</button>
+          <button type="button" class="danger" onClick={async () => await confirm({ text: texts.question(queue[1], number), action: texts.delete }) && perform({ do: "delete" })}>{texts.delete}</button>
         </fieldset>
       )}
       <p role="status">{status}</p>
-      {isConfirming && (
-        <ConfirmDialog
-          text={texts.question(queue[1], number)}
-          action={texts.delete}
-          onConfirm={() => perform({ do: "delete" })}
-          onCancel={() => setConfirming(false)}
-        />
-      )}
     </>
   );
 }

@@ -1,0 +1,16 @@
+"""Every form and every changing button of the management page, in a real Chromium."""
+
+import pytest
+
+from integration.harness import Cluster
+from integration.page.browser import PAGE, needs_browser, run_scenario
+
+AREAS = sorted(each.stem for each in (PAGE / "browser/forms/cases").glob("*.ts"))
+
+
+@pytest.mark.timeout(600)
+@needs_browser
+@pytest.mark.parametrize("area", AREAS)
+def test_forms_do_what_they_show(cluster: Cluster, area: str) -> None:
+    """None writes what its user has not changed, acts twice, or takes what its dialog has not named."""
+    run_scenario("forms", cluster.nodes[0], AREA=area)

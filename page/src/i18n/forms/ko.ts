@@ -1,0 +1,13 @@
+/** The texts that all forms and actions share. */
+import type { forms as en } from "./en";
+
+export const forms: typeof en = {
+  save: "저장",
+  saved: "저장했습니다.",
+  unchanged: "바뀐 내용이 없어 저장할 것이 없습니다.",
+  exists: "이미 있는 이름이어서 아무것도 바꾸지 않았습니다. 다른 이름을 고르세요.",
+  conflict: "그사이 다른 사람이 변경하거나 삭제해서 아무것도 하지 않았습니다.",
+  outdated: "편집을 시작한 뒤에 다른 사람이 변경했습니다.",
+  restart: "내 입력을 버리고 현재 값 보기",
+  dismiss: "닫기",
+};
