@@ -3,7 +3,7 @@ import type { ComponentChildren, LooseInputHTMLAttributes } from "preact";
 import { useId } from "preact/hooks";
 import { useFieldError } from "../hooks/form";
 
-type InputAttribute = "value" | "defaultValue" | "required" | "maxLength" | "inputMode" | "autocomplete" | "spellcheck" | "onInput";
+type InputAttribute = "value" | "defaultValue" | "required" | "maxLength" | "inputMode" | "autocomplete" | "spellcheck" | "onInput" | "onInvalid";
 
 interface Props extends Pick<LooseInputHTMLAttributes<HTMLInputElement>, InputAttribute> {
   name: string;

@@ -8,4 +8,5 @@ export const forms = {
   outdated: "Somebody has changed this since you began to edit it.",
   restart: "Discard my input and show it",
   dismiss: "Dismiss",
+  spaceInName: "A name cannot begin or end with a space.",
 };

@@ -10,4 +10,5 @@ export const forms: typeof en = {
   outdated: "편집을 시작한 뒤에 다른 사람이 변경했습니다.",
   restart: "내 입력을 버리고 현재 값 보기",
   dismiss: "닫기",
+  spaceInName: "이름은 공백으로 시작하거나 끝날 수 없습니다.",
 };
