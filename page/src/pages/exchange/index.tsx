@@ -1,9 +1,8 @@
 /** One exchange: bindings, rates, the publish form and deletion, and a tab with its live view. */
-import { DEFAULT, deleteExchange, isPredeclared, loadExchange, type Exchange } from "../../api/exchanges";
+import { DEFAULT, isPredeclared, loadExchange, type Exchange } from "../../api/exchanges";
 import { seed, tiersInRange } from "../../api/samples";
 import { exchangeTap } from "../../api/tap";
 import { Bindings } from "../../components/bindings";
-import { ConfirmButton } from "../../components/confirm-button";
 import { Chart } from "../../components/chart";
 import { Copy } from "../../components/copy";
 import { LiveView } from "../../components/live-view";
@@ -15,6 +14,7 @@ import { linkTo, route } from "../../state/router";
 import { historyFor } from "../../state/history";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
+import { ExchangeDeletion } from "./deletion";
 import { Summary } from "./summary";
 import { useAccess } from "../../hooks/access";
 
@@ -71,22 +71,7 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
               </section>
             )}
           </div>
-          {!isPredeclared(name) && access.may("configure", resource) && (
-            <section class="card danger-zone" aria-labelledby="danger">
-              <h2 id="danger">{t.value.danger.title}</h2>
-              <div class="row">
-                <ConfirmButton
-                  action={texts.delete.name}
-                  question={texts.delete.question(name)}
-                  onConfirm={async () => {
-                    await deleteExchange(vhost, name);
-                    location.hash = linkTo(["exchanges"]);
-                  }}
-                />
-                <span class="hint">{texts.delete.about}</span>
-              </div>
-            </section>
-          )}
+          {!isPredeclared(name) && access.may("configure", resource) && <ExchangeDeletion exchange={exchange} />}
         </>
       )}
     </>
