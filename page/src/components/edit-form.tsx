@@ -23,17 +23,19 @@ export interface Edit<T> extends Submission {
 interface Props<T> extends Omit<FormProps, "onSubmit" | "formRef" | "children"> {
   /** Give the form a `key` if this can stand for another object. */
   load: (signal?: AbortSignal) => Promise<T>;
-  /** Not called if no field has changed. It resolves to false if nothing was saved. */
+  /** Not called if no field has changed, unless by one of `buttons`. It resolves to false if nothing was saved. */
   onSave: (values: Values, edit: Edit<T>) => Promise<unknown>;
   /** The submit button's text, if it is not "Save". */
   action?: string;
   /** Behind the submit button. */
   buttons?: ComponentChildren;
+  /** After the form: what acts on the version that it shows, such as a button that deletes it. */
+  below?: (base: T) => ComponentChildren;
   /** The fields. They start afresh with each version, so they may keep their own state. */
   children: (base: T) => ComponentChildren;
 }
 
-export function EditForm<T extends Tagged>({ load, onSave, onInput, action, buttons, children, ...attributes }: Props<T>) {
+export function EditForm<T extends Tagged>({ load, onSave, onInput, action, buttons, below, children, ...attributes }: Props<T>) {
   const texts = t.value.forms;
   const latest = useJob(load, () => false);
   const [edited, setEdited] = useState<T | null>(null);
@@ -53,7 +55,7 @@ export function EditForm<T extends Tagged>({ load, onSave, onInput, action, butt
   async function save(values: Values, submission: Submission): Promise<unknown> {
     const names = Object.keys({ ...initial.current, ...values });
     const changed = new Set(names.filter((name) => values[name] !== initial.current[name]));
-    if (changed.size === 0) {
+    if (changed.size === 0 && submission.button === "") {
       restart();
       return Promise.reject(new Error(texts.unchanged));
     }
@@ -66,13 +68,16 @@ export function EditForm<T extends Tagged>({ load, onSave, onInput, action, butt
   }
 
   return (
-    <Form {...attributes} formRef={form} onSubmit={save} onInput={() => { setEdited(base); onInput?.(); }}>
-      <LoadStatus of={latest} />
-      <Fragment key={version}>{children(base)}</Fragment>
-      {base.etag !== latest.value?.etag && (
-        <p role="status" class="stale">{texts.outdated} <button type="button" onClick={restart}>{texts.restart}</button></p>
-      )}
-      <Submit action={action ?? texts.save} done={texts.saved}>{buttons}</Submit>
-    </Form>
+    <>
+      <Form {...attributes} formRef={form} onSubmit={save} onInput={() => { setEdited(base); onInput?.(); }}>
+        <LoadStatus of={latest} />
+        <Fragment key={version}>{children(base)}</Fragment>
+        {base.etag !== latest.value?.etag && (
+          <p role="status" class="stale">{texts.outdated} <button type="button" onClick={restart}>{texts.restart}</button></p>
+        )}
+        <Submit action={action ?? texts.save} done={texts.saved}>{buttons}</Submit>
+      </Form>
+      {below?.(base)}
+    </>
   );
 }

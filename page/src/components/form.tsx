@@ -40,12 +40,15 @@ export function Form({ name, title, label, class: className, onSubmit, onInput, 
   }
 
   function noteInput(event: Event) {
-    action.noteInput((event.target as Element).getAttribute("name") ?? "");
+    const field = event.target as Element;
+    // A choice fires "input", and then "change". A render between them would undo it before its `onChange` has seen it.
+    if (event.type !== (field.matches("select, [type=checkbox], [type=radio]") ? "change" : "input")) return;
+    action.noteInput(field.getAttribute("name") ?? "");
     onInput?.();
   }
 
   return (
-    <form ref={ref} data-name={name} class={className} aria-label={label} aria-labelledby={title && id} onSubmit={submit} onInput={noteInput}>
+    <form ref={ref} data-name={name} class={className} aria-label={label} aria-labelledby={title && id} onSubmit={submit} onInput={noteInput} onChange={noteInput}>
       {title && <h2 id={id}>{title}</h2>}
       <FormAction.Provider value={action}>{children}</FormAction.Provider>
     </form>

@@ -22,3 +22,8 @@ export function invalidFields(fields: Readonly<Record<string, string>>): Error {
 export function valuesOf(form: HTMLFormElement): Values {
   return Object.fromEntries([...new FormData(form)].map(([name, value]) => [name, String(value)]));
 }
+
+/** Tell the form around `element` that a button has changed its fields, as typing would. */
+export function announceInput(element: Element): void {
+  element.dispatchEvent(new Event("input", { bubbles: true }));
+}
