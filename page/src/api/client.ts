@@ -1,4 +1,5 @@
 /** The client of the node's public HTTP API. Every request of the page goes through this file. */
+import { parseJson } from "./json";
 import { cachedResponse, type WatchResponse } from "./response-cache";
 import { awaitLogin, expire, login as currentLogin, renewOrExpire } from "../state/session";
 
@@ -48,7 +49,7 @@ async function requestResponse(path: readonly string[], options: RequestOptions)
   }
   const response = await fetchResponse(path, options);
   const { status, headers } = response;
-  return { status, body: status === 200 ? await response.json() : null, etag: headers.get("ETag") ?? undefined };
+  return { status, body: status === 200 ? parseJson(await response.text()) : null, etag: headers.get("ETag") ?? undefined };
 }
 
 /**

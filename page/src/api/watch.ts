@@ -1,5 +1,6 @@
 /** Reads the server-sent events in which the node pushes the responses to several GET requests as they change. */
 import { fetchResponse } from "./client";
+import { parseJson } from "./json";
 import type { WatchResponse } from "./response-cache";
 
 /** The node sends an event every few seconds. A longer silence means that a proxy buffers the stream. */
@@ -24,7 +25,7 @@ export async function watch(
       const [, name, data = ""] = /^event: (\w+)\ndata: ?(.*)$/.exec(event) ?? [];
       if (name === "round") onRound();
       if (name === "answer") {
-        const [number, status, body, etag] = JSON.parse(data) as [number, number, unknown, string?];
+        const [number, status, body, etag] = parseJson(data) as [number, number, unknown, string?];
         onResponse(urls[number] ?? "", { status, body, etag });
       }
     }

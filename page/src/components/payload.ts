@@ -1,4 +1,5 @@
 /** Detects the format of a message body, and renders it as JSON, text or a hex dump. */
+import { isNumber } from "../api/json";
 import type { Message } from "../api/messages";
 
 export interface FormattedPayload {
@@ -37,7 +38,7 @@ export type Properties = Message["properties"];
 
 /** Empty if the publisher gave it none. AMQP 1.0 allows a number. */
 export function idOf({ message_id, correlation_id }: Properties): string {
-  return String([message_id, correlation_id].find((id) => typeof id === "number" || (typeof id === "string" && id !== "")) ?? "");
+  return String([message_id, correlation_id].find((id) => isNumber(id) || (typeof id === "string" && id !== "")) ?? "");
 }
 
 /** The last death in `x-death`. A publisher can put anything there. `atMs` is that of the first of `count` such deaths. */

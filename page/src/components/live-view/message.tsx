@@ -6,12 +6,11 @@ import { size, timeOfDay } from "../../i18n/format";
 import { escapeUnprintable, formatPayload, propertiesOf } from "../payload";
 import { Copy } from "../copy";
 import { MessageMarks } from "../message-marks";
-import { Values } from "../values";
+import { MessageValues } from "../message-values";
 
 export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpen: () => void }) {
   const [isOpen, setOpen] = useState(false);
   const { kind, text, preview } = useMemo(() => formatPayload(message), [message]);
-  const { headers = {}, user_properties: pairs = [], ...properties } = propertiesOf(message);
   const notes = [size(message.payload_bytes), message.qos !== undefined && `QoS ${message.qos}`, message.retain && t.value.live.retained];
   return (
     <li>
@@ -29,7 +28,7 @@ export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpe
               {message.truncated && t.value.live.cut}
             </div>
             <pre tabIndex={0}>{text}</pre>
-            <Values of={[...Object.entries(properties), ...Object.entries(headers), ...pairs]} />
+            <MessageValues properties={propertiesOf(message)} />
           </>
         )}
       </details>

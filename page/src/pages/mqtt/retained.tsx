@@ -3,7 +3,7 @@ import { deleteRetained, loadRetained, SHOWN_BYTES_MAX } from "../../api/mqtt";
 import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
-import { Values } from "../../components/values";
+import { MessageValues } from "../../components/message-values";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
@@ -22,7 +22,6 @@ export function RetainedMessage({ vhost, topic, revision, onDeleted }: Props) {
   const live = useLive((signal) => loadRetained(vhost, topic, signal), String(revision), null);
   const message = live.value;
   const payload = message && formatPayload(message);
-  const { user_properties: pairs = [], ...properties } = message?.properties ?? {};
   return (
     <section class="card" aria-labelledby="topic">
       <h2 id="topic">{escapeUnprintable(topic)} <Copy text={topic} /></h2>
@@ -37,7 +36,7 @@ export function RetainedMessage({ vhost, topic, revision, onDeleted }: Props) {
             ].filter((part) => part !== false).join(", ")}
           </p>
           <pre tabIndex={0}>{payload.text}</pre>
-          <Values of={[...Object.entries(properties), ...pairs]} />
+          <MessageValues properties={message.properties} />
           {onDeleted !== null && (
             <div class="row">
               <ConfirmButton

@@ -3,7 +3,7 @@ import { canChange, payloadOf, SHOWN_BYTES_MAX, type Message, type QueueName } f
 import { Copy } from "../../components/copy";
 import { Download } from "../../components/download";
 import { MessageMarks } from "../../components/message-marks";
-import { Values } from "../../components/values";
+import { MessageValues } from "../../components/message-values";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
 import { linkTo } from "../../state/router";
@@ -23,7 +23,7 @@ const EXTENSIONS = { JSON: "json", text: "txt", hex: "bin" };
 export function MessageRow({ queue, isStream, message, isSelected, onSelect }: Props) {
   const texts = t.value.messages;
   const { kind, text, ...formatted } = formatPayload(message);
-  const { headers = {}, ...properties } = propertiesOf(message);
+  const properties = propertiesOf(message);
   const preview = kind === "hex" ? `${texts.binary}: ${formatted.preview}` : formatted.preview;
   const extension = EXTENSIONS[message.amqp10?.body === undefined ? kind : "hex"];  // a download stays encoded
   const id = idOf(properties);
@@ -42,7 +42,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
       )}
       <details>
         <summary>
-          <MessageMarks properties={propertiesOf(message)} />
+          <MessageMarks properties={properties} />
           <code>{preview}</code>
           <span class="hint">
             {describe(message, isStream)}
@@ -55,7 +55,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
           {isTruncated && texts.cut}
         </div>
         <pre tabIndex={0}>{text}</pre>
-        <Values of={Object.entries({ exchange: message.exchange, routing_key: message.routing_key, ...properties, ...headers })} />
+        <MessageValues properties={{ exchange: message.exchange, routing_key: message.routing_key, ...properties }} />
       </details>
     </li>
   );
