@@ -4,9 +4,10 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
-from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, Settings
 from node.management.consequences import Consequence, find_consequences, show_consequences
+from node.management.effects.missing_exchanges import missing_in_arguments, missing_in_proposal
 from node.management.effects.overrides import Override, OverrideFinder
 from node.management.effects.proposal import ProposedChanges, Record, Touched, find_touched, noun_of
 from node.management.effects.settings import is_same_value, profile_of, settings_in_force
@@ -78,15 +79,17 @@ async def find_outcome(view: NodeView, stats: ClusterStats | None, proposal: Pro
         outcome.overridden.append(override)
         await yield_if_due()
     outcome.warnings = await find_consequences(view, stats, pairs, may_add_routes=proposal.may_add_routes)
+    outcome.warnings += missing_in_proposal(view.metadata, proposal)
     await clear_cooperatively(pairs)
     return outcome
 
 
-def outcome_of_declaration(record: QueueRecord) -> Outcome:
-    """Which of the declared arguments are not in force."""
+def outcome_of_declaration(metadata: MetadataMachine, record: Record) -> Outcome:
+    """Which of the declared arguments are not in force, or name an exchange that is missing."""
     finder = OverrideFinder({})
     finder.add(Touched(None, record), record.arguments)
-    return Outcome(1, overridden=list(finder.finish()))
+    missing = missing_in_arguments(metadata, noun_of(record), record.vhost, record.name, record.arguments)
+    return Outcome(1, overridden=list(finder.finish()), warnings=list(missing))
 
 
 def _differences(before: Record, after: Record) -> Iterator[Difference]:

@@ -16,6 +16,7 @@ from node.management.api.resources.config.policies import exchange_policy_fields
 from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import add_warnings
 from node.management.definitions.unsupported import ignored_exchange_arguments
+from node.management.effects.missing_exchanges import missing_in_arguments
 from node.management.effects.outcome import Outcome
 from node.management.effects.overrides import Override
 from node.management.finding import Finding
@@ -77,11 +78,7 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         is_new = request.metadata.topology.exchange(request.vhost, name) is None
         async with request.client() as client:
             await client.run(declare.declare_exchange, "exchange", name, body.type, body.arguments, **flags)
-        ignored = [
-            Override("exchange", request.vhost, Finding(reason), names=[name])
-            for reason in ignored_exchange_arguments(body.type, body.arguments)
-        ]
-        add_warnings(request, Outcome(1, overridden=ignored))
+        add_warnings(request, _outcome_of_declaration(request, body))
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
@@ -91,6 +88,27 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         flags = dict(request.params(DeleteParams))
         async with request.client() as client:
             await client.run(declare.delete_exchange, "exchange", exchange_name(request), **flags)
+
+
+class ExchangeDryRun(Resource, path="dry-run/exchanges/{vhost}/{exchange}", serves_retired=True):
+    """The effects of an exchange's arguments, as for a policy. Nothing is changed."""
+
+    @takes(ExchangeBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview the arguments of a new exchange."""
+        await request.require_access("configure", "exchange", exchange_name(request))
+        await request.node.changes.read_barrier()
+        return _outcome_of_declaration(request, request.body(ExchangeBody)).show()
+
+
+def _outcome_of_declaration(request: ApiRequest, body: ExchangeBody) -> Outcome:
+    vhost, name = request.vhost, exchange_name(request)
+    ignored = [
+        Override("exchange", vhost, Finding(reason), names=[name])
+        for reason in ignored_exchange_arguments(body.type, body.arguments)
+    ]
+    missing = missing_in_arguments(request.metadata, "exchange", vhost, name, body.arguments)
+    return Outcome(1, overridden=ignored, warnings=list(missing))
 
 
 def exchange_name(request: ApiRequest) -> str:

@@ -15,6 +15,7 @@ from cluster.types import transient_group_of, transient_owner_of
 from node.broker.argument_tables import check_fits_frame, encode_table
 from node.broker.metadata.declare_checks import (
     check_limits_have_key,
+    check_queue_arguments,
     describe_queue,
     locked_error,
     merge_online_arguments,
@@ -49,7 +50,7 @@ from node.management.api.responses.pagination import (
 from node.management.api.warnings import EffectsParams, add_warnings, preview, report_effects
 from node.management.effects.names import nearest_argument
 from node.management.effects.outcome import outcome_of_declaration
-from node.management.effects.proposal import ProposedChanges
+from node.management.effects.proposal import ProposedChanges, proposed_policies, under_policies
 from node.management.effects.settings import show_hidden_policies, show_settings
 from node.management.partial_results import check_shards_reachable
 from node.management.queue_order import first_queues
@@ -177,7 +178,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         async with request.client() as client:
             await client.run(declare.declare_queue, "queue", request["queue"], body.arguments, **flags)
         if body.arguments and (record := request.metadata.topology.queue(request.vhost, request["queue"])):
-            add_warnings(request, outcome_of_declaration(record))
+            add_warnings(request, outcome_of_declaration(request.metadata, record))
         return Created() if is_new else None
 
     @takes(query=DeleteParams)
@@ -207,14 +208,26 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         return effects
 
 
-class QueueDryRun(
-    Resource, path="dry-run/queues/{vhost}/{queue}", write_tag=Tag.ADMINISTRATOR, serves_retired=True
-):
-    """The effects of a change to a queue's arguments, as for a policy. Nothing is changed."""
+class QueueDryRun(Resource, path="dry-run/queues/{vhost}/{queue}", serves_retired=True):
+    """The effects of a queue's arguments, as for a policy. Nothing is changed."""
+
+    @takes(QueueBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview the arguments of a new queue."""
+        vhost, name, body = request.vhost, request["queue"], request.body(QueueBody)
+        await request.require_access("configure", "queue", name)
+        check_fits_frame(body.arguments)
+        arguments = normalize_arguments(body.arguments)
+        check_queue_arguments(vhost, name, arguments, durable=body.durable, exclusive=False)
+        await request.node.changes.read_barrier()
+        record = QueueRecord(0, vhost, name, 0, body.durable, body.auto_delete, encode_table(arguments))
+        policies = proposed_policies(request.metadata, vhost, {})
+        return outcome_of_declaration(request.metadata, under_policies(record, policies)).show()
 
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
-        """Preview the change."""
+        """Preview a change. Requires the `administrator` tag."""
+        request.require_tag(Tag.ADMINISTRATOR)
         arguments = _arguments_to_change(request)
         proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
