@@ -363,7 +363,7 @@ _ROWS = (
         hint="Receives the queue's dead letters. amq.default routes by queue name."),
     QueueArgument("x-dead-letter-routing-key", _ROUTING_KEY, "dead_letter_routing_key", _ALWAYS,
         ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="the message's keys",
-        hint="Replaces the routing key of dead letters. If empty, they keep theirs."),
+        hint='Replaces the routing key of dead letters. If left blank, they keep theirs. "" is the empty key.'),
     QueueArgument("x-dead-letter-strategy", _DLX_STRATEGY, "dead_letter_strategy", _ALWAYS,
         ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="wait, up to a bound",
         hint="By default, dead letters wait for their target. at-most-once drops them; at-least-once drops none."),

@@ -19,7 +19,7 @@ test("the overview counts streams apart, and a stream is declared", async () => 
   assert.equal(await row("orders").count(), 0);
   await page.getByText("New queue").click();
   await page.getByLabel("Name", { exact: true }).fill("clicks");
-  await page.getByLabel("Type").selectOption("stream");
+  await page.getByLabel("Type", { exact: true }).selectOption("stream");
   await page.getByLabel("x-max-age").fill("10M");
   await page.getByText("= 10 months").waitFor();
   await checkPage("stream-new");

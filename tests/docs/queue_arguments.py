@@ -1,10 +1,10 @@
-"""Renders the rows of queue arguments: as the tables of the reference, and as the policy form of the page."""
+"""Renders the rows of queue arguments: as the tables of the reference, and as the fields of the page."""
 
 import json
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from node.broker.metadata.policies.definition import ALTERNATE
+from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
 from node.broker.queue_arguments import (
     DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
@@ -47,7 +47,7 @@ PAGES = {
 ROWS = [
     QUEUE_ARGUMENTS[name] for name in dict.fromkeys([*(f"x-{key}" for key in FIRST_KEYS), *QUEUE_ARGUMENTS])
 ]
-FORM_ROWS = {row.name.removeprefix("x-"): row for row in ROWS if row.setting and row.by_policy}
+FORM_ROWS = {row.name.removeprefix("x-"): row for row in ROWS if row.setting}
 
 
 def reference_parts() -> dict[str, str]:
@@ -90,20 +90,24 @@ def _names(rows: Iterable[QueueArgument]) -> str:
 def form_fields() -> str:
     """As JSON, with a line for each field."""
     fields = [_field(key, row) for key, row in FORM_ROWS.items()]
-    fields.append(
-        {"key": ALTERNATE, "kind": "text", "for": "exchanges", "isForOperators": False, "isLive": False}
-    )
+    targets = {ALTERNATE: ["exchanges"]} | {key: ["queues", "exchanges"] for key in FEDERATION_KEYS}
+    fields += [{"key": key, "kind": "text", "for": targets[key], "setBy": ["policies"]} for key in targets]
     return "[\n" + ",\n".join(f"  {{ {json.dumps(field)[1:-1]} }}" for field in fields) + "\n]\n"
 
 
 def _field(key: str, row: QueueArgument) -> dict[str, Any]:
     targets = {"queues": not row.is_streams_only, "streams": row.name in STREAM_SETTINGS}
+    ways = {
+        "declaration": True,
+        "policies": row.by_policy >= ByPolicy.ORDINARY,
+        "operator-policies": row.by_policy >= ByPolicy.OPERATOR,
+        "change": row.change is Change.LIVE,
+    }
     return {
         "key": key,
         "kind": row.values.kind,
-        "for": " and ".join(target for target, acts in targets.items() if acts),
-        "isForOperators": row.by_policy >= ByPolicy.OPERATOR,
-        "isLive": row.change is Change.LIVE,
+        "for": [target for target, acts in targets.items() if acts],
+        "setBy": [way for way, can in ways.items() if can],
         **({"choices": row.values.choices} if row.values.choices else {}),
     }
 

@@ -18,7 +18,7 @@ export interface RequestOptions {
   query?: Record<string, string | number | undefined>;
   /** A Blob or a form is sent as it is, anything else as JSON. */
   body?: unknown;
-  signal?: AbortSignal;
+  signal?: AbortSignal | undefined;
   /** Change the object only if it still has this `etag`. Otherwise the error has the kind "conflict". */
   ifMatch?: string;
   /** Only create the object. If it is there, the error has the kind "exists". */

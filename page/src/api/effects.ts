@@ -47,3 +47,13 @@ export interface Effects {
 export function dryRun(path: readonly string[], options: RequestOptions): Promise<Effects> {
   return request(["dry-run", ...path], options);
 }
+
+/** A request that is yet to be made, and its dry run. */
+export interface Write {
+  preview: () => Promise<Effects>;
+  make: () => Promise<void>;
+}
+
+export function writeOf(path: readonly string[], options: RequestOptions): Write {
+  return { preview: () => dryRun(path, options), make: () => request(path, options) };
+}

@@ -1,5 +1,6 @@
 /** Exchanges. */
 import { request } from "./client";
+import { writeOf, type Write } from "./effects";
 import { listOf } from "./lists";
 
 export interface Exchange {
@@ -28,8 +29,8 @@ export function loadExchange(vhost: string, name: string, signal: AbortSignal): 
   return request(["exchanges", vhost, name || DEFAULT], { signal });
 }
 
-export function declareExchange(vhost: string, name: string, wish: ExchangeOptions): Promise<void> {
-  return request(["exchanges", vhost, name], { method: "PUT", body: wish });
+export function exchangeDeclaration(vhost: string, name: string, wish: ExchangeOptions): Write {
+  return writeOf(["exchanges", vhost, name], { method: "PUT", body: wish, isNew: true });
 }
 
 export function deleteExchange(vhost: string, name: string): Promise<void> {

@@ -1,7 +1,7 @@
 /** Policies and operator policies. */
-import { request } from "./client";
+import { requestTagged, type RequestOptions, type Tagged } from "./client";
 import { listOf } from "./lists";
-import { dryRun, type Effects } from "./effects";
+import { writeOf, type Write } from "./effects";
 
 export type PolicyKind = "policies" | "operator-policies";
 
@@ -14,6 +14,9 @@ export interface Policy {
   priority: number;
 }
 
+/** Not validated here: the node reports each invalid field. */
+export type PolicyBody = Record<keyof Policy, unknown> & Pick<Policy, "vhost" | "name">;
+
 export const APPLY_TO = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"] as const;
 
 export const POLICIES = {
@@ -21,23 +24,14 @@ export const POLICIES = {
   "operator-policies": listOf<Policy>("operator-policies"),
 };
 
-export function loadPolicy(kind: PolicyKind, vhost: string, name: string, signal: AbortSignal): Promise<Policy> {
-  return request([kind, vhost, name], { signal });
+export function loadPolicy(kind: PolicyKind, vhost: string, name: string, signal?: AbortSignal): Promise<Policy & Tagged> {
+  return requestTagged([kind, vhost, name], { signal });
 }
 
-/** Not validated here: the node reports each invalid field. */
-export function putPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<void> {
-  return request([kind, String(vhost), String(name)], { method: "PUT", body: rest });
+export function policyChange(kind: PolicyKind, { vhost, name, ...body }: PolicyBody, condition: Pick<RequestOptions, "ifMatch" | "isNew">): Write {
+  return writeOf([kind, vhost, name], { method: "PUT", body, ...condition });
 }
 
-export function previewPolicy(kind: PolicyKind, { vhost, name, ...rest }: Record<keyof Policy, unknown>): Promise<Effects> {
-  return dryRun([kind, String(vhost), String(name)], { method: "PUT", body: rest });
-}
-
-export function previewDeletion(kind: PolicyKind, { vhost, name }: Policy): Promise<Effects> {
-  return dryRun([kind, vhost, name], { method: "DELETE" });
-}
-
-export function deletePolicy(kind: PolicyKind, { vhost, name }: Policy): Promise<void> {
-  return request([kind, vhost, name], { method: "DELETE" });
+export function policyDeletion(kind: PolicyKind, { vhost, name, etag }: Policy & Tagged): Write {
+  return writeOf([kind, vhost, name], { method: "DELETE", ifMatch: etag });
 }

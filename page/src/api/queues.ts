@@ -1,8 +1,8 @@
 /** Queues and their consumers. */
-import { request } from "./client";
+import { request, requestTagged, type Tagged } from "./client";
 import { listOf, type ListPage } from "./lists";
 import type { Latencies, MessageStats } from "./stats";
-import { dryRun, type Effects } from "./effects";
+import { writeOf, type Write } from "./effects";
 
 export interface Queue extends Latencies {
   name: string;
@@ -192,25 +192,21 @@ export function loadLosing(count: number, signal: AbortSignal): Promise<ListPage
   return request(["queues"], { query: { only: "losing", sort, sort_reverse: "true", page: 1, page_size: count, columns }, signal });
 }
 
-export function loadQueue(vhost: string, name: string, signal: AbortSignal): Promise<Queue> {
-  return request(["queues", vhost, name], { signal });
+export function loadQueue(vhost: string, name: string, signal?: AbortSignal): Promise<Queue & Tagged> {
+  return requestTagged(["queues", vhost, name], { signal });
 }
 
 export function loadConsumers(vhost: string, name: string, signal: AbortSignal): Promise<Consumer[]> {
   return request(["queues", vhost, name, "consumers"], { signal });
 }
 
-export function declareQueue(vhost: string, name: string, args: Record<string, unknown>): Promise<void> {
-  return request(["queues", vhost, name], { method: "PUT", body: { durable: true, arguments: args } });
+export function queueDeclaration(vhost: string, name: string, args: Readonly<Record<string, unknown>>): Write {
+  return writeOf(["queues", vhost, name], { method: "PUT", body: { durable: true, arguments: args }, isNew: true });
 }
 
-/** null restores an argument's declared value. */
-export function changeQueue({ vhost, name }: Queue, args: Record<string, unknown>): Promise<void> {
-  return request(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
-}
-
-export function previewQueueChange({ vhost, name }: Queue, args: Record<string, unknown>): Promise<Effects> {
-  return dryRun(["queues", vhost, name], { method: "PATCH", body: { arguments: args } });
+/** null restores the argument's declared value. */
+export function argumentChange({ vhost, name, etag }: Queue & Tagged, argument: string, value: unknown): Write {
+  return writeOf(["queues", vhost, name], { method: "PATCH", body: { arguments: { [argument]: value } }, ifMatch: etag });
 }
 
 export function pauseQueue(vhost: string, name: string, isPaused: boolean): Promise<void> {

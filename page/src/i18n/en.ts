@@ -210,8 +210,9 @@ export const en = {
       vhost: "Virtual host",
       make: "Add queue",
       type: "Type",
-      types: { queue: "Queue", stream: "Stream" },
-      optional: "Optional arguments. A policy can set them too.",
+      types: { queue: "Queue", quorum: "Quorum queue", stream: "Stream" },
+      optional: "Optional arguments. A policy can set most of them too.",
+      all: "Show all arguments",
     },
   },
   queue: {

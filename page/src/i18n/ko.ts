@@ -206,8 +206,9 @@ export const ko: Texts = {
       vhost: "가상 호스트",
       make: "큐 추가",
       type: "유형",
-      types: { queue: "큐", stream: "스트림" },
-      optional: "선택 인수입니다. 정책으로도 설정할 수 있습니다.",
+      types: { queue: "큐", quorum: "쿼럼 큐", stream: "스트림" },
+      optional: "선택 인수입니다. 대부분은 정책으로도 설정할 수 있습니다.",
+      all: "모든 인수 보기",
     },
   },
   queue: {

@@ -1,59 +1,58 @@
 /** Declares an exchange, and opens its page. The form offers the arguments of the selected type. */
 import { useState } from "preact/hooks";
-import { declareExchange } from "../../api/exchanges";
+import { exchangeDeclaration } from "../../api/exchanges";
 import { linkTo } from "../../state/router";
-import { formValues, useAction } from "../../hooks/action";
 import { t } from "../../i18n";
-import { ArgumentField } from "./argument-field";
-import { argumentsOf, TYPES, type ExchangeType } from "./types";
 import { useAccess } from "../../hooks/access";
-import { VhostSelect } from "../../components/vhost-select";
+import type { Values } from "../../hooks/form";
+import { Field } from "../../components/field";
+import { Form, type Submission } from "../../components/form";
+import { NameField } from "../../components/name-field";
+import { usePreview } from "../../components/preview";
+import { SelectField } from "../../components/select-field";
+import { Submit } from "../../components/submit";
+import { argumentsOf, TYPES, type ExchangeType } from "./types";
 
 export function NewExchange() {
-  const { new: texts, types, flags } = t.value.exchanges;
+  const { new: texts, types, flags, arguments: labels } = t.value.exchanges;
   const [type, setType] = useState<ExchangeType>("direct");
-  const { error, run } = useAction();
+  const preview = usePreview();
   const vhosts = useAccess().vhosts("configure");
 
-  async function create(event: SubmitEvent) {
-    const { name = "", vhost = "", durable, auto_delete, internal, ...fields } = formValues(event);
-    const isCreated = await run(() => declareExchange(vhost, name, {
+  async function create(values: Values, submission: Submission) {
+    const { name = "", vhost = "" } = values;
+    const declaration = exchangeDeclaration(vhost, name, {
       type,
-      durable: durable !== undefined,
-      auto_delete: auto_delete !== undefined,
-      internal: internal !== undefined,
-      arguments: Object.fromEntries(
-        argumentsOf(type).map((argument) => [argument.name, fields[argument.name]]).filter(([, value]) => value),
-      ),
-    }));
-    if (isCreated) location.hash = linkTo(["exchanges", vhost, name]);
+      durable: "durable" in values,
+      auto_delete: "auto_delete" in values,
+      internal: "internal" in values,
+      arguments: Object.fromEntries(argumentsOf(type).map((each) => [each.name, values[each.name]]).filter(([, value]) => value)),
+    });
+    const isMade = await preview.submit(declaration, submission);
+    if (isMade) location.hash = linkTo(["exchanges", vhost, name]);
+    return isMade;
   }
 
   if (vhosts.length === 0) return null;
   return (
     <details class="new">
       <summary>{texts.title}</summary>
-      <form class="card" aria-label={texts.title} onSubmit={create}>
-        <div class="fields">
-          <label>{texts.name}<input name="name" required maxLength={255} autocomplete="off" /></label>
-          <VhostSelect label={texts.vhost} vhosts={vhosts} />
-          <label>
-            {texts.type}
-            <select value={type} onChange={(event) => setType(event.currentTarget.value as ExchangeType)}>
-              {TYPES.map((each) => <option key={each} value={each}>{each}</option>)}
-            </select>
-          </label>
-          <p class="hint whole">{types[type]}</p>
-          {argumentsOf(type).map((argument) => <ArgumentField key={argument.name} argument={argument} />)}
+      <Form name="new-exchange" label={texts.title} class="card" onSubmit={create}>
+        <div class="columns">
+          <NameField label={texts.name} />
+          <SelectField name="vhost" label={texts.vhost} choices={vhosts} />
+          <SelectField name="type" label={texts.type} choices={TYPES} hint={types[type]} onInput={setType} />
+          {argumentsOf(type).map(({ name, choices }) => choices === undefined
+            ? <Field key={name} name={name} label={labels[name]} maxLength={255} />
+            : <SelectField key={name} name={name} label={labels[name]} choices={choices} />)}
         </div>
         <div class="row">
           <label><input name="durable" type="checkbox" defaultChecked /> {texts.durable}</label>
           <label><input name="auto_delete" type="checkbox" /> {flags.autoDelete}</label>
           <label><input name="internal" type="checkbox" /> {flags.internal}</label>
         </div>
-        <button type="submit" class="main">{texts.make}</button>
-        <p role="alert" class="error">{error}</p>
-      </form>
+        <Submit action={texts.make} class="main" />
+      </Form>
     </details>
   );
 }

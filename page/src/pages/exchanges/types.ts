@@ -10,15 +10,14 @@ const HASHED = ["message_id", "correlation_id", "timestamp"];
 
 export interface Argument {
   name: "alternate-exchange" | "x-delayed-type" | "hash-header" | "hash-property";
-  isRequired?: boolean;
-  /** The allowed values; absent: any string. */
-  values?: readonly string[];
+  /** The allowed values, of which "" sets nothing. Absent: any string. */
+  choices?: readonly string[];
 }
 
 const ALTERNATE: Argument = { name: "alternate-exchange" };
 const OWN: { [type in ExchangeType]?: Argument[] } = {
-  "x-consistent-hash": [{ name: "hash-header" }, { name: "hash-property", values: HASHED }],
-  "x-delayed-message": [{ name: "x-delayed-type", isRequired: true, values: TYPES.filter((type) => type !== "x-delayed-message") }],
+  "x-consistent-hash": [{ name: "hash-header" }, { name: "hash-property", choices: ["", ...HASHED] }],
+  "x-delayed-message": [{ name: "x-delayed-type", choices: TYPES.filter((type) => type !== "x-delayed-message") }],
 };
 
 export function argumentsOf(type: ExchangeType): Argument[] {

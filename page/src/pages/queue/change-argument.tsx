@@ -1,51 +1,60 @@
 /** Changes one argument of a running queue. */
 import { useId, useState } from "preact/hooks";
-import { changeQueue, previewQueueChange, type Queue } from "../../api/queues";
+import { argumentChange, loadQueue, type Queue } from "../../api/queues";
+import { EditForm } from "../../components/edit-form";
+import { usePreview } from "../../components/preview";
 import { t } from "../../i18n";
+import { definitionOf } from "../admin/policies/definition";
 import { SettingField } from "../admin/policies/setting-field";
-import { definitionOf, grouped, settingsFor, toFieldText } from "../admin/policies/settings";
-import { PreviewedForm } from "../admin/previewed-form";
+import { grouped, settingsFor } from "../admin/policies/settings";
 
 export function ChangeArgument({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.admin.liveArguments;
   const id = useId();
   const [isOpen, setOpen] = useState(false);
-  const isStream = queue.type === "stream";
-  const settings = settingsFor("policies", isStream ? "streams" : "classic_queues").filter((each) => each.isLive);
+  const preview = usePreview();
+  const settings = settingsFor("change", queue.type === "stream" ? "streams" : "classic_queues");
   const [key, setKey] = useState<string>(settings[0]!.key);
-  const setting = settings.find((each) => each.key === key)!;
-  const current = queue.settings[key];
-  const argumentsOf = (form: Record<string, string>) => ({ [`x-${key}`]: definitionOf([setting], form, {})[key] ?? null });
+  const setting = settings.find((each) => each.key === key) ?? settings[0]!;
+  const name = `x-${setting.key}`;
   return (
     <details onToggle={(event) => setOpen(event.currentTarget.open)}>
       <summary>{texts.open}</summary>
       {isOpen && (
-        <PreviewedForm
-          title={texts.title}
-          isInner
-          onPreview={(form) => previewQueueChange(queue, argumentsOf(form))}
-          onSave={(form) => changeQueue(queue, argumentsOf(form)).then(onChange)}
-        >
-          {() => (
-            <>
-              <p class="hint">{texts.about}</p>
-              <div class="columns tight">
-                <div class="field">
-                  <label for={id}>{texts.argument}</label>
-                  <select id={id} value={key} onChange={(event) => setKey(event.currentTarget.value)}>
-                    {grouped(settings).map(([group, members]) => (
-                      <optgroup key={group} label={t.value.admin.policies.groups[group]}>
-                        {members.map((each) => <option key={each.key} value={each.key}>x-{each.key}</option>)}
-                      </optgroup>
-                    ))}
-                  </select>
-                </div>
-                <SettingField key={key} setting={setting} prefix="x-" value={toFieldText(setting, current?.source === "change" ? current.value : undefined)} error="" />
-              </div>
-            </>
-          )}
-        </PreviewedForm>
+        <div class="live-argument">
+          <p class="hint">{texts.about}</p>
+          <div class="field">
+            <label for={id}>{texts.argument}</label>
+            <select id={id} value={setting.key} onInput={(event) => { setKey(event.currentTarget.value); preview.clear(); }}>
+              {grouped(settings).map(([group, members]) => (
+                <optgroup key={group} label={t.value.admin.policies.groups[group]}>
+                  {members.map((each) => <option key={each.key} value={each.key}>x-{each.key}</option>)}
+                </optgroup>
+              ))}
+            </select>
+          </div>
+          <EditForm
+            key={name}
+            name="change-argument"
+            label={texts.title}
+            load={(signal) => loadQueue(queue.vhost, queue.name, signal)}
+            onSave={async (values, edit) => {
+              const value = definitionOf(values, {}, "x-")[name] ?? null;
+              return await preview.submit(argumentChange(edit.base, name, value), edit) && onChange();
+            }}
+            onInput={preview.clear}
+            buttons={preview.button}
+          >
+            {(base) => <><SettingField setting={setting} prefix="x-" initial={changedValue(base, setting.key)} />{preview.effects}</>}
+          </EditForm>
+        </div>
       )}
     </details>
   );
+}
+
+/** The value that an earlier change has set, also if a policy overrides it. */
+function changedValue({ settings }: Queue, key: string): unknown {
+  const inForce = settings[key];
+  return [inForce, ...(inForce?.overrides ?? [])].find((each) => each?.source === "change")?.value;
 }

@@ -1,55 +1,64 @@
 /** Declares a durable queue or a stream, and opens its page. */
 import { useState } from "preact/hooks";
-import { declareQueue } from "../../api/queues";
+import { queueDeclaration } from "../../api/queues";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { useAccess } from "../../hooks/access";
-import { formValues, useAction } from "../../hooks/action";
-import { VhostSelect } from "../../components/vhost-select";
-import { SettingField } from "../admin/policies/setting-field";
-import { definitionOf, settingsFor } from "../admin/policies/settings";
+import type { Values } from "../../hooks/form";
+import { Form, type Submission } from "../../components/form";
+import { NameField } from "../../components/name-field";
+import { usePreview } from "../../components/preview";
+import { SelectField } from "../../components/select-field";
+import { Submit } from "../../components/submit";
+import { definitionOf } from "../admin/policies/definition";
+import { DefinitionFields } from "../admin/policies/definition-fields";
+import { settingsFor } from "../admin/policies/settings";
 
-/** The arguments that the form offers, by their keys in a policy. */
-const KEYS = { queue: ["order-by", "delivery-rate", "max-unacked", "fair-by", "message-deduplication", "unique-until", "retain-acked"], stream: ["max-age", "max-length-bytes"] };
+/** The arguments that the form offers at first, by their keys in a policy. */
+const USUAL_KEYS = ["max-length", "max-length-bytes", "overflow", "message-ttl", "max-age", "dead-letter-exchange", "dead-letter-routing-key"];
 
 export function NewQueue() {
   const texts = t.value.queues.new;
-  const [type, setType] = useState<keyof typeof KEYS>("queue");
-  const { error, run } = useAction();
+  const [wasOpened, setOpened] = useState(false);
+  const [type, setType] = useState("");
+  const [offersAll, setOffersAll] = useState(false);
+  const preview = usePreview();
   const vhosts = useAccess().vhosts("configure");
-  const settings = settingsFor("policies", "queues").filter(({ key }) => KEYS[type].includes(key));
+  const offered = settingsFor("declaration", type === "stream" ? "streams" : "classic_queues")
+    .filter(({ key }) => (offersAll ? key !== "queue-type" : USUAL_KEYS.includes(key)));
 
-  async function create(event: SubmitEvent) {
-    const { vhost = "", name = "", ...form } = formValues(event);
-    const definition = definitionOf(settings, form, type === "stream" ? { "queue-type": type } : {});
-    const args = Object.fromEntries(Object.entries(definition).map(([key, value]) => [`x-${key}`, value]));
-    if (await run(() => declareQueue(vhost, name, args))) location.hash = linkTo(["queues", vhost, name]);
+  async function create(values: Values, submission: Submission) {
+    const { vhost = "", name = "" } = values;
+    const isMade = await preview.submit(queueDeclaration(vhost, name, definitionOf(values, {}, "x-")), submission);
+    if (isMade) location.hash = linkTo(["queues", vhost, name]);
+    return isMade;
   }
 
   if (vhosts.length === 0) return null;
   return (
-    <details class="new">
+    <details class="new" onToggle={() => setOpened(true)}>
       <summary>{texts.title}</summary>
-      <form class="card new-queue" onSubmit={create}>
-        <div class="row">
-          <label>{texts.name} <input name="name" required maxLength={255} /></label>
-          <VhostSelect label={texts.vhost} vhosts={vhosts} />
-          <label>
-            {texts.type}{" "}
-            <select value={type} onChange={(event) => setType(event.currentTarget.value as typeof type)}>
-              {Object.entries(texts.types).map(([value, text]) => <option key={value} value={value}>{text}</option>)}
-            </select>
-          </label>
-        </div>
-        <p class="hint">{texts.optional}</p>
-        <div class="columns">
-          {settings.map((each) => <SettingField key={each.key} setting={each} prefix="x-" value="" error="" />)}
-        </div>
-        <div class="row">
-          <button type="submit" class="main">{texts.make}</button>
-          <p role="alert" class="error">{error}</p>
-        </div>
-      </form>
+      {wasOpened && (
+        <Form name="new-queue" label={texts.title} class="card" onSubmit={create}>
+          <div class="columns">
+            <NameField label={texts.name} />
+            <SelectField name="vhost" label={texts.vhost} choices={vhosts} />
+            <SelectField
+              name="x-queue-type"
+              label={texts.type}
+              choices={["", "quorum", "stream"] as const}
+              textOf={(each) => texts.types[each || "queue"]}
+              onInput={setType}
+            />
+          </div>
+          <div class="row">
+            <span class="hint">{texts.optional}</span>
+            <label><input type="checkbox" checked={offersAll} onInput={() => setOffersAll(!offersAll)} /> {texts.all}</label>
+          </div>
+          <DefinitionFields offered={offered} prefix="x-" />
+          <Submit action={texts.make} class="main" />
+        </Form>
+      )}
     </details>
   );
 }

@@ -1,45 +1,35 @@
-/** The field for one key of a policy. A duration, a size or a rate is repeated in words. */
-import { useId, useState } from "preact/hooks";
+/** The field for one key of a policy, or one argument. A duration, a size or a rate is repeated in words. */
+import { useState } from "preact/hooks";
 import { Field } from "../../../components/field";
 import { Meaning } from "../../../components/meaning";
+import { SelectField } from "../../../components/select-field";
 import { t } from "../../../i18n";
-import { takesUnit, type PolicySetting } from "./settings";
+import { toFieldText } from "./definition";
+import { takesUnit, type Setting } from "./settings";
 
 interface Props {
-  setting: PolicySetting;
-  /** Before the key, in the label. */
-  prefix?: string;
-  value: string;
-  error: string | undefined;
+  setting: Setting;
+  /** Before the key, in the field's name and label. */
+  prefix: string;
+  initial: unknown;
 }
 
-export function SettingField({ setting, prefix = "", value: first, error = "" }: Props) {
+export function SettingField({ setting, prefix, initial }: Props) {
   const { key, kind, choices } = setting;
-  const id = useId();
-  const [value, setValue] = useState(first);
+  const name = prefix + key;
+  const [text, setText] = useState(toFieldText(setting, initial));
   const about = t.value.admin.policies.settings[key];
   if (choices !== undefined) {
-    return (
-      <div class="field">
-        <label for={id}>{prefix + key}</label>
-        <select id={id} name={key} value={value} onChange={(event) => setValue(event.currentTarget.value)}>
-          <option value="" />
-          {choices.map((each) => <option key={each} value={each}>{each}</option>)}
-        </select>
-        <p class="hint">{about}</p>
-        <p class="error" role="alert">{error}</p>
-      </div>
-    );
+    return <SelectField name={name} label={name} choices={[...new Set(["", ...choices, text])]} initial={text} hint={about} />;
   }
   return (
     <Field
-      name={key}
-      label={prefix + key}
-      value={value}
+      name={name}
+      label={name}
+      value={text}
       inputMode={kind === "count" ? "numeric" : "text"}
-      onInput={(event) => setValue(event.currentTarget.value)}
-      hint={<>{about} {takesUnit(key) && <Meaning name={key} text={value} />}</>}
-      error={error}
+      onInput={(event) => setText(event.currentTarget.value)}
+      hint={<>{about} {takesUnit(key) && <Meaning name={key} text={text} />}</>}
     />
   );
 }
