@@ -95,7 +95,7 @@ def test_exchange_names_an_argument_without_effect() -> None:
     answer = api("PUT", "exchanges/%2F/wrong", {"arguments": {"x-alternate-exchange": "rest"}})
     assert answer.status == 201 and answer.headers[HEADER].endswith("write 'alternate-exchange'")
     for kind, arguments in (
-        ("direct", {"alternate-exchange": "a"}),
+        ("direct", {"alternate-exchange": "amq.fanout"}),
         ("x-delayed-message", {"x-delayed-type": "topic"}),
     ):
         answer = api("PUT", f"exchanges/%2F/{kind}", {"type": kind, "arguments": arguments})
