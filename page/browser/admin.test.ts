@@ -101,7 +101,7 @@ test("a policy is refused beside the field that is wrong, and shows the queues t
   await page.getByRole("link", { name: "Policies", exact: true }).click();
   await page.getByRole("link", { name: "New policy" }).click();
   await page.getByLabel("Name", { exact: true }).fill(NAME);
-  const pattern = page.getByLabel("Pattern");
+  const pattern = page.getByLabel("Pattern", { exact: true });
   await pattern.fill("^jo");
   await page.locator(".field", { has: pattern }).getByText("Queues: 1 (jobs)").waitFor();
   const ttl = page.getByLabel("message-ttl");

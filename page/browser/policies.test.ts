@@ -12,7 +12,7 @@ test("an argument without effect is shown as that, with the name that was meant"
 test("the form says that an older policy keeps the queue, and fills in what works", async () => {
   await page.evaluate("location.hash = '#/admin/policies/new'");
   await page.getByLabel("Name", { exact: true }).fill("imports");
-  await page.getByLabel("Pattern").fill("^imports$");
+  await page.getByLabel("Pattern", { exact: true }).fill("^imports$");
   await page.getByText("Stay with the policy house-rules: 1 (imports)").waitFor();
   assert.equal(await page.getByText("Queues: 1").count(), 0);
   await page.getByRole("group", { name: "Rates and fairness" }).getByLabel("delivery-rate", { exact: true }).fill("6/h");

@@ -68,3 +68,10 @@ test("a policy for streams has only what affects them", () => {
   assert.deepEqual(settingsFor("policies", "streams").map(({ key }) => key), ["max-length-bytes", "consumer-timeout", "dedup-window", "dedup-max", "dedup-by", "stuck-after", "colocate", "max-age"]);
   assert.ok(settingsFor("policies", "quorum_queues").every(({ key }) => key !== "max-age"));
 });
+
+test("a number of 64 bits is not rounded", () => {
+  const digits = "4611686018427387905";
+  const definition = definitionOf({ "max-length-bytes": digits, ...other("id", digits) });
+  assert.deepEqual(Object.values(definition).map(String), [digits, digits]);
+  assert.ok(Object.values(definition).every((each) => typeof each !== "string"));
+});

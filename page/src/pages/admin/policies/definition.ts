@@ -1,4 +1,5 @@
 /** Between the fields of a form and a policy's definition, or a queue's arguments. No value changes its type on the way. */
+import { parseJson } from "../../../api/json";
 import { numberOrText } from "../../../api/limits";
 import { invalidFields, type Values } from "../../../hooks/form";
 import { t } from "../../../i18n";
@@ -57,13 +58,13 @@ export function toOtherText(value: unknown): string {
 function valueOf({ kind }: Setting, text: string): unknown {
   if (kind === "boolean") return text === "true";
   if (kind === "exchange" && text === DEFAULT_EXCHANGE) return "";
-  if (["count", "bytes", "ms"].includes(kind)) return numberOrText(text);
+  if (["count", "bytes", "ms"].includes(kind)) return /^-?[1-9]\d*$/.test(text) ? parseJson(text) : numberOrText(text);
   return text.startsWith('"') ? jsonOrText(text) : text;
 }
 
 function jsonOrText(text: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseJson(text);
   } catch {
     return text;
   }
