@@ -20,6 +20,7 @@ from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.commands import ADMINISTRATOR, NO_SESSION, TEXT_SIZE_MAX, Actor, Detail
+from node.broker.metadata.conditions import Condition, guarded
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
@@ -130,27 +131,52 @@ class Administration:
                 )
             await asyncio.sleep(POLL_S)
 
-    async def change(self, caller: Caller, text: str, command: Command) -> Any:
+    async def change(
+        self, caller: Caller, text: str, command: Command, condition: Condition | None = None
+    ) -> Any:
         """Commit a metadata command and return its reply. By then it has reached the queues and links that it concerns.
 
         Args:
             text: describes the change, for the log.
             command: builds the command for a request id; see `node.broker.metadata.changes`.
+            condition: unless it holds when the command is applied, ConditionFailed is raised.
         """
+        await self._admit([command])
+        had_links = bool(self._core.metadata.links)
+        value = await self.submit(
+            caller, text, METADATA_GROUP, lambda request_id: guarded(condition, command(request_id))
+        )
+        _raise_if_refused(caller, text, value)
+        await self._await_propagation([value], had_links=had_links)
+        return value
+
+    async def change_together(
+        self, caller: Caller, commands_by_text: Mapping[str, Command], condition: Condition | None
+    ) -> None:
+        """Like `change` for several commands, between which no other comes. The condition guards them all."""
+        await self._admit(commands_by_text.values())
+        await self._confirm_permissions(caller)
+        had_links = bool(self._core.metadata.links)
+        pending = Replies(self._context.requests, METADATA_GROUP, caller.name)
+        for text, command in commands_by_text.items():
+            pending.add(self._audit_prefix(caller, Detail(text=text)), command)
+        pending.submit_as_one(condition)
+        self._wake()
+        replies = await pending.all()
+        self.check_not_retired(caller)
+        for text, reply in zip(commands_by_text, replies, strict=True):
+            _raise_if_refused(caller, text, reply)
+        await self._await_propagation(replies, had_links=had_links)
+
+    async def _admit(self, builders: Collection[Command]) -> None:
+        """Raise for what no command can carry, or has no memory, before anybody waits for a reply."""
         try:
-            parts = command(0)  # raises for what no command can carry, before anybody waits for a reply
+            parts = [part for command in builders for part in command(0)]
         except UnicodeEncodeError:
             raise PreconditionFailed("a name or a text is not valid Unicode") from None
         size_bytes = sum(map(len, parts))
         charge = charges.ADMIN_CHANGE if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_ADMIN_CHANGE
         await self._reserve_memory(charge.times(1, size_bytes))
-        had_links = bool(self._core.metadata.links)
-        value = await self.submit(caller, text, METADATA_GROUP, command)
-        if isinstance(value, AmqpError):
-            logger.info("user %r was refused a change: %s: %s", caller.name, text[:TEXT_SIZE_MAX], value.text)
-            raise value
-        await self._await_propagation([value], had_links=had_links)
-        return value
 
     async def commit_imports(
         self,
@@ -169,7 +195,7 @@ class Administration:
         if count:
             await self.record(caller, Detail("definitions", "imported", text=text))
         had_links = bool(self._core.metadata.links)
-        prefix = audit.actor_prefix(self._actor(caller)) + audit.detail_prefix(IMPORT_AUDIT_DETAIL)
+        prefix = self._audit_prefix(caller, IMPORT_AUDIT_DETAIL)
         refused: list[tuple[T, AmqpError]] = []
         for start in range(0, count, SUBMIT_BATCH_MAX):
             batch = list(islice(imported, SUBMIT_BATCH_MAX))
@@ -219,14 +245,22 @@ class Administration:
         await self.run(self._context.stream_names.admit, record, name)
 
     async def change_queue(
-        self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
+        self,
+        caller: Caller,
+        vhost: str,
+        queue: str,
+        arguments: Mapping[str, Any],
+        condition: Condition | None = None,
     ) -> None:
         """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""
         await self.require(version_needed_for(arguments))
         check_fits_frame(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(
-            caller, change, lambda request_id: changes.change_queue(request_id, vhost, queue, arguments)
+            caller,
+            change,
+            lambda request_id: changes.change_queue(request_id, vhost, queue, arguments),
+            condition,
         )
         assert isinstance(record, QueueRecord), "the metadata group's reply"
         await self._sync_arguments((record,))
@@ -330,8 +364,11 @@ class Administration:
         protocol, tag = "HTTP API" if caller.address else "", ADMINISTRATOR * (ADMINISTRATOR in caller.tags)
         return Actor(self._core.node_name, caller.name, caller.address, protocol, tag=tag)
 
+    def _audit_prefix(self, caller: Caller, detail: Detail) -> changes.Parts:
+        return audit.actor_prefix(self._actor(caller)) + audit.detail_prefix(detail)
+
     def _request_as(self, caller: Caller, detail: Detail, command: Command) -> asyncio.Future[object]:
-        prefix = audit.actor_prefix(self._actor(caller)) + audit.detail_prefix(detail)
+        prefix = self._audit_prefix(caller, detail)
         return self._request(METADATA_GROUP, lambda request_id: prefix + command(request_id), caller.name)
 
     async def submit_to_queue(
@@ -524,6 +561,12 @@ class Administration:
         if not result.done():
             self._wake()
         return result
+
+
+def _raise_if_refused(caller: Caller, text: str, reply: object) -> None:
+    if isinstance(reply, AmqpError):
+        logger.info("user %r was refused a change: %s: %s", caller.name, text[:TEXT_SIZE_MAX], reply.text)
+        raise reply
 
 
 def _no_op(request_id: int) -> changes.Parts:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from node.broker.events import INTERNAL_USER
+from node.broker.metadata.conditions import Condition, guarded
 from node.management.interfaces import Command, UnansweredError
 from node.session.pending_requests import Args, NoReply, PendingRequests, Script, T, Task
 
@@ -65,6 +66,11 @@ class Replies:
         for parts in () if self._failure else self._unsent:
             self._requests.node.submit(self._group, parts)
         self._unsent.clear()
+
+    def submit_as_one(self, condition: Condition | None) -> None:
+        """Like `submit`, and in one entry, so that no other command comes between them."""
+        self._unsent = [guarded(condition, sum(self._unsent, ()))]
+        self.submit()
 
     def _collect(self, _task: Task, number: int) -> Script:
         try:

@@ -10,6 +10,8 @@ from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.sections import Tier, UserClass, streams_of
+from node.broker.metadata.conditions import Condition, Subject
+from node.broker.metadata.conditions import Kind as SubjectKind
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import (
     CONFINED_EXCHANGE,
@@ -605,6 +607,12 @@ def _set_policy(rng: random.Random) -> Parts:
     return changes.set_policy(1, "/", name, definition=definition, **values) + author + note
 
 
+def _conditional(rng: random.Random) -> Parts:
+    subject = Subject(rng.choice(list(SubjectKind)), "/", _name(rng), rng.choice(("", "shovel")))
+    if_match, if_none_match = rng.choice(((("*",), ()), ((), ("*",)), (('"a"', '"b"'), ())))
+    return Condition(subject, if_match, if_none_match).guard(_set_policy(rng))
+
+
 def _audit_stream(rng: random.Random) -> int:
     return rng.choice((0, 1, *streams_of(UserClass.EXTERNAL, rng.choice(list(Tier)))[:4]))
 
@@ -737,6 +745,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         ),
     ),
     (3, _intent),
+    (4, _conditional),
     (1, lambda rng: audit.drop_archived(1, _audit_stream(rng), rng.randint(1, 200) << 16)),
     (1, lambda rng: audit.note_displaced(1, _audit_stream(rng), rng.randint(1, 200))),
     (1, lambda rng: audit.drop_sections(1, rng.choice((0, 1 << 60)))),

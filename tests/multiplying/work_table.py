@@ -9,6 +9,7 @@ from node.broker.argument_tables import decode_table, encode_table
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.changes import ChangeKind
+from node.broker.metadata.conditions import Condition, Kind, Subject
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import (
     LinkAction,
@@ -475,6 +476,10 @@ METADATA_ROWS = (
     Row(
         C.END_INTENT,
         lambda _: _BY_ANN + audit.note_intent(1, 1, _PURGE) + audit.end_intent(1, 1, is_in_doubt=True),
+    ),
+    Row(
+        C.CONDITION,
+        lambda _: Condition(Subject(Kind.VHOST, "v"), ("*",)).guard(changes.set_tracing(1, "v", is_on=True)),
     ),
     Row(C.DROP_SECTIONS, lambda _: audit.drop_sections(1, 1 << 60)),
     Row(None, Replica.end_node, {"exclusive queues": EACH, "connections": EACH}, "a node dies"),

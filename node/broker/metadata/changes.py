@@ -93,6 +93,7 @@ class ChangeKind(IntEnum):
     DROP_SECTIONS = 60
     NOTE_INTENT = 61
     END_INTENT = 62
+    CONDITION = 63
     RETIRE = 64
     CLEAR_RETIREMENT = 65
     SET_STANDBY = 66
@@ -154,6 +155,7 @@ FIELD_FORMATS: dict[int, str] = {
     ChangeKind.DROP_SECTIONS: "QQ",
     ChangeKind.NOTE_INTENT: "QQ",
     ChangeKind.END_INTENT: "QQB",
+    ChangeKind.CONDITION: "QQQsssss",
     ChangeKind.RETIRE: "QsBBs",
     ChangeKind.CLEAR_RETIREMENT: "Q",
     ChangeKind.SET_STANDBY: "QsQQ",

@@ -7,6 +7,7 @@ A new cluster starts with the vhost `/` and the user guest (password guest, all 
 """
 
 from collections.abc import Container, Hashable, Iterable, Iterator, Mapping
+from itertools import islice
 from types import GeneratorType
 from typing import Any, Self
 
@@ -17,6 +18,7 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.audit.commands import PREFIX_COMMAND_KINDS
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
+from node.broker.metadata.conditions import Condition
 from node.broker.metadata.effects import QueueEndReason, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
@@ -153,7 +155,11 @@ class MetadataMachine(MetadataParts):
         context.version, context.effects = self.version, []
         if self._changed_index is None:
             self._changed_index = meta.index - 1
-        for kind, fields in decode_commands(data, offset):
+        commands = iter(decode_commands(data, offset))
+        for kind, fields in commands:
+            if kind == ChangeKind.CONDITION:
+                self._skip_unless_met(meta, fields, commands)
+                continue
             request_id, fields[0] = fields[0], meta
             if kind in PREFIX_COMMAND_KINDS:
                 self._handlers[kind](*fields)
@@ -187,6 +193,19 @@ class MetadataMachine(MetadataParts):
             yield
         audit.clear_actor_and_detail()
         return self._take_effects()
+
+    def _skip_unless_met(
+        self, meta: ApplyContext, fields: list[Any], commands: Iterator[tuple[int, list[Any]]]
+    ) -> None:
+        """If a condition fails, take the commands that it guards out of `commands`, and answer them."""
+        condition, count = Condition.decode(fields)
+        failure = condition.failure(self, meta.ts)
+        if failure is None:
+            return
+        self.audit.clear_actor_and_detail()
+        for _, (request_id, *_) in islice(commands, count):
+            if request_id and meta.origin == self._local_node:
+                self._context.effects.append(Reply(request_id, failure))
 
     def origin_gone(self, meta: ApplyContext) -> list[Any]:
         return finish(self.origin_gone_in_steps(meta))

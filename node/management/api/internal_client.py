@@ -8,6 +8,7 @@ like that of any other.
 import asyncio
 from typing import Any, Final
 
+from node.broker.metadata.conditions import ConditionFailed
 from node.connection.lifecycle import (
     CLOSED,
     LOGGING_IN,
@@ -70,6 +71,8 @@ class InProcessConnection(ProtocolConnection[Any]):
 
     def _error_for_caller(self, error: AmqpError) -> AmqpError:
         """A copy without the session's traceback. Its text is cut as for a client of AMQP."""
+        if isinstance(error, ConditionFailed):
+            return ConditionFailed(error.text)
         kind = AmqpError.by_reply_code.get(error.reply_code, InternalError)
         return kind(error.reply_text.removeprefix(f"{kind.reply_name} - "))
 

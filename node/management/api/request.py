@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar
 from node.auth.remote.backend import Unavailable
 from node.auth.remote.server import decided
 from node.broker.metadata.accounts.permissions import vhost_access_error
+from node.broker.metadata.conditions import Condition
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Behaviour
@@ -42,6 +43,7 @@ from node.session.access.token_scopes import Identity
 M = TypeVar("M", bound=Model)
 T = TypeVar("T")
 NO_JSON = object()
+CONDITION_HEADERS = ("If-Match", "If-None-Match")
 CLIENT_TIMEOUT_S = 1.5 * REQUEST_TIMEOUT_MS / 1000
 """For all work of an internal client. It is longer than the node's own timeout for a request to a group."""
 LOGIN_TIMEOUT_S = 9.0
@@ -117,6 +119,7 @@ class ApiRequest:
         headers: case-insensitive.
         content: the parsed body; NO_JSON if it is not JSON, None if it is empty.
         response_headers: those that its handler adds to a successful response.
+        condition: for each change that the handler makes in the metadata; see preconditions.py.
     """
 
     node: ManagedNode
@@ -129,6 +132,11 @@ class ApiRequest:
     headers: Mapping[str, str]
     content: Any = None
     response_headers: list[tuple[str, str]] = field(default_factory=list)
+    condition: Condition | None = None
+
+    @property
+    def is_conditional(self) -> bool:
+        return self.method != "GET" and any(header in self.headers for header in CONDITION_HEADERS)
 
     def __getitem__(self, name: str) -> str:
         """A path parameter."""
@@ -267,7 +275,7 @@ class ApiRequest:
         await self.node.changes.require(version)
 
     async def change(self, text: str, command: Command) -> Any:
-        return await self.node.changes.change(self.caller, text, command)
+        return await self.node.changes.change(self.caller, text, command, self.condition)
 
 
 @asynccontextmanager

@@ -5,9 +5,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, TypeAlias
 
+from node.broker.metadata.conditions import Subject
 from node.broker.version import Behaviour
 from node.management.api.parsing.models import INPUTS_BY_HANDLER, Inputs
-from node.management.api.request import Tag
+from node.management.api.request import ApiRequest, Tag
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import Listing
 
@@ -134,6 +135,14 @@ class Resource:
         """For the header Allow."""
         methods = [method for method in METHODS if hasattr(self, method.lower())]
         return ["HEAD", *methods, "OPTIONS"] if "GET" in methods else [*methods, "OPTIONS"]
+
+    def subject(self, request: ApiRequest) -> Subject | None:  # noqa: ARG002 - for overrides
+        """The object that the request is about. A GET then has its ETag, and the other methods take conditions."""
+        return None
+
+    @property
+    def has_subject(self) -> bool:
+        return type(self).subject is not Resource.subject
 
     def inputs(self, method: str) -> Inputs:
         """What the handler of an allowed method has declared with `takes`."""

@@ -18,6 +18,7 @@ from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import address_of, is_cross_site, is_encrypted, parse_login
+from node.broker.metadata.conditions import ConditionFailed
 from node.errors import (
     AccessRefused,
     AmqpError,
@@ -29,6 +30,7 @@ from node.errors import (
 )
 from node.management.api import errors
 from node.management.api.parsing.json_reader import ONE_SHOT_BYTES_MAX
+from node.management.api.preconditions import Preconditions
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.request_body import Bodies, read_content
 from node.management.api.resource import (
@@ -75,6 +77,7 @@ STATUS_BY_EXCEPTION: Final[dict[type[Exception], tuple[int, str]]] = {
     NotFound: (404, "not_found"),
     BackupBusy: (409, "conflict"),
     RetiredError: (409, "retired"),
+    ConditionFailed: (412, "precondition_failed"),
     **dict.fromkeys((UnansweredError, ResourceError, ConnectionForced, BackupFailed), (503, "unanswered")),
     **dict.fromkeys((AmqpError, ChangeRefused, InvalidDefinitions), (400, "bad_request")),
 }
@@ -93,6 +96,7 @@ class Api:
         self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
         self._bodies = Bodies(lambda: managed.view.options.budget_bytes_max)
         self._responses = ResponseBudget(managed.view)
+        self._preconditions = Preconditions()
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
@@ -163,7 +167,7 @@ class Api:
     ) -> web.StreamResponse:
         if request.method != "DELETE":  # which frees memory
             await claim.reserve(resource.message_bytes)
-        result = await _call_handler(resource, request)
+        result = await self._call_handler(resource, request)
         if isinstance(result, EventStream):
             poll = partial(self._poll, http, request, result.paths)
             return await stream_events(http, poll, self._health)
@@ -188,6 +192,27 @@ class Api:
                 await response.write_eof()
         return response
 
+    async def _call_handler(self, resource: Resource, request: ApiRequest) -> Result:
+        await request.load_vhost_access()
+        if version := resource.required_versions.get(request.method):
+            await request.require(version)
+        with suppress(QueueMovedError):
+            return await self._call_once(resource, request)
+        return await self._call_once(resource, request)
+
+    async def _call_once(self, resource: Resource, request: ApiRequest) -> Result:
+        handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
+        if request.is_conditional:
+            async with self._preconditions.hold(request, resource.subject(request)) as checked:
+                return await handler(checked)
+        # The ETag comes first. If it were newer than the body, it would let its reader overwrite an unseen change.
+        subject = resource.subject(request) if request.method == "GET" else None
+        etag = subject and subject.etag(request.metadata, request.view.cluster_ms())
+        result = await handler(request)
+        if etag:
+            request.response_headers.append(("ETag", etag))
+        return result
+
     def _health(self) -> object:
         """The peers in reach, and the leader of each group."""
         view = self._node.view
@@ -204,7 +229,30 @@ class Api:
             return None
         request = replace(request, caller=self._node.changes.caller(identity))
         with self._responses.claim(request.caller.name, is_repeatable=True) as claim:
-            return [await _get_watched(request, target, claim) for target in paths]
+            return [await self._get_watched(request, target, claim) for target in paths]
+
+    async def _get_watched(self, request: ApiRequest, target: str, claim: Claim) -> web.Response:
+        """The response for one watched path, as if the caller had requested it directly."""
+        path, _, query_string = target.partition("?")
+        query = dict(parse_qsl(query_string, keep_blank_values=True))
+        route = find(_path_segments(f"/api/{path}", query))
+        try:
+            if route is None:
+                raise errors.not_found()
+            resource, names = route
+            if "GET" not in resource.allowed or resource.is_long or query.get("format") == "csv":
+                raise errors.bad_request("this resource cannot be watched")
+            request = replace(request, path=names, query=query, response_headers=[])
+            request.require_tag(resource.read_tag)
+            result = await self._call_handler(resource, request)
+            if isinstance(result, EventStream):
+                raise errors.bad_request("this is a stream itself")
+            async with claim.making(result):
+                response = await _to_response(result, query, partial(_join, claim))
+        except _HANDLED_ERRORS as error:
+            return _error_response(error)
+        response.headers.extend(request.response_headers)
+        return response
 
 
 def _refuse(http: web.Request, error: Exception) -> web.StreamResponse:
@@ -244,28 +292,6 @@ def _check_last_name(http: web.Request) -> None:
         raise errors.bad_request(f"the {narrower[0].parts[-1].strip('{}')} at the end of the path is empty")
 
 
-async def _get_watched(request: ApiRequest, target: str, claim: Claim) -> web.Response:
-    """The response for one watched path, as if the caller had requested it directly."""
-    path, _, query_string = target.partition("?")
-    query = dict(parse_qsl(query_string, keep_blank_values=True))
-    route = find(_path_segments(f"/api/{path}", query))
-    try:
-        if route is None:
-            raise errors.not_found()
-        resource, names = route
-        if "GET" not in resource.allowed or resource.is_long or query.get("format") == "csv":
-            raise errors.bad_request("this resource cannot be watched")
-        request = replace(request, path=names, query=query)
-        request.require_tag(resource.read_tag)
-        result = await _call_handler(resource, request)
-        if isinstance(result, EventStream):
-            raise errors.bad_request("this is a stream itself")
-        async with claim.making(result):
-            return await _to_response(result, query, partial(_join, claim))
-    except _HANDLED_ERRORS as error:
-        return _error_response(error)
-
-
 def _has_long_body(http: web.Request) -> bool:
     size_bytes = http.content_length
     return http.can_read_body and (size_bytes is None or size_bytes > ONE_SHOT_BYTES_MAX)
@@ -275,7 +301,10 @@ def _add_common_headers(response: web.StreamResponse) -> web.StreamResponse:
     """Add the common headers. Every response closes its connection (see node/management/http/server.py)."""
     if not response.prepared:
         response.force_close()
-        response.headers["Cache-Control"] = "no-cache"
+        # An ETag does not cover the counts of a body, so no cache may go by it. A proxy must not weaken it.
+        response.headers["Cache-Control"] = (
+            "no-store, no-transform" if "ETag" in response.headers else "no-cache"
+        )
         response.headers["X-Content-Type-Options"] = "nosniff"
         if isinstance(response, web.Response) and response.body:
             response.enable_compression()
@@ -292,16 +321,6 @@ def _path_segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
     for _ in range(2 if query.get("encoded") == "twice" else 1):
         parts = [unquote(part, errors="surrogateescape") for part in parts]
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
-
-
-async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
-    await request.load_vhost_access()
-    if version := resource.required_versions.get(request.method):
-        await request.require(version)
-    handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
-    with suppress(QueueMovedError):
-        return await handler(request)
-    return await handler(request)
 
 
 async def _list_response(listing: Listing[Any], query: Mapping[str, str], claim: Claim) -> web.Response:

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import node
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.policies.parameter import DELETE_PROTECTION_KEY, protection_parameter_name
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns
 from node.broker.version import Capability
 from node.management.consequences import Consequence, Effect
@@ -47,8 +48,6 @@ from node.system.cooperative import drain, map_cooperatively, yield_if_due
 FOREIGN_HASHES_TEXT = (
     "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
 )
-DELETE_PROTECTION_KEY = "protected_from_deletion"
-"""In the metadata of a vhost. Warren keeps it as a global parameter, so that definitions include it."""
 
 PRODUCT: Final = "Warren"
 
@@ -214,11 +213,6 @@ def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
     _prepend(result, "permissions", permissions)
     _prepend(result, "global_parameters", protections)
     return result
-
-
-def protection_parameter_name(vhost: object) -> str:
-    """The name of the global parameter that protects a vhost."""
-    return f"{DELETE_PROTECTION_KEY}:{vhost}"
 
 
 def with_owner_permissions(

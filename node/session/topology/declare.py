@@ -25,6 +25,7 @@ from node.broker.metadata.audit.commands import (
     delete_ended_queue,
     detail_prefix,
 )
+from node.broker.metadata.conditions import Condition, Kind, Subject
 from node.broker.metadata.declare_checks import check_limits_have_key, check_same_exchange, check_same_queue
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import (
@@ -86,6 +87,7 @@ def declare_exchange(
     durable: bool,
     auto_delete: bool,
     internal: bool,
+    condition: Condition | None = None,
 ) -> Script:
     session = script.session
     ExchangeType.find(kind)
@@ -99,7 +101,7 @@ def declare_exchange(
             script, (alternate, None), partial(_has_alternate, script, name, alternate)
         )
     flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
-    if _has_exchange(session, name, kind, arguments, **flags):
+    if condition is None and _has_exchange(session, name, kind, arguments, **flags):
         return
     existing = session.node.metadata.topology.exchange(session.vhost, name)
     if kind == "topic" and (existing is None or existing.type != kind):  # another type may just be going
@@ -110,6 +112,7 @@ def declare_exchange(
     )
     target = (alternate, None) if isinstance(alternate, str) else None
     command = yield from _with_confinement(script, changes.declare_exchange, CONFINED_EXCHANGE, name, target)
+    command = _with_condition(command, condition)
     yield from _change_metadata(script, command, session.vhost, name, kind, arguments=arguments, **flags)
 
 
@@ -124,11 +127,14 @@ def check_exchange(script: Sequencer[Any], name: str) -> Script:
             raise error
 
 
-def delete_exchange(script: Sequencer[Any], name: str, *, if_unused: bool) -> Script:
+def delete_exchange(
+    script: Sequencer[Any], name: str, *, if_unused: bool, condition: Condition | None = None
+) -> Script:
     """It succeeds also if there is no such exchange."""
     session = script.session
     yield from require_access(script, "configure", "exchange", name)
-    yield from _change_metadata(script, changes.delete_exchange, session.vhost, name, if_unused=if_unused)
+    command = _with_condition(changes.delete_exchange, condition)
+    yield from _change_metadata(script, command, session.vhost, name, if_unused=if_unused)
 
 
 def declare_queue(
@@ -140,6 +146,7 @@ def declare_queue(
     exclusive: bool,
     auto_delete: bool,
     is_server_named: bool = False,
+    condition: Condition | None = None,
 ) -> Generator[None, Any, tuple[str, QueueState]]:
     """Returns the name, which the node chooses if it is empty, and the state of the queue."""
     session, node = script.session, script.session.node
@@ -153,7 +160,7 @@ def declare_queue(
         existing = node.metadata.topology.queue(session.vhost, name)
         arguments = normalize_arguments(arguments, existing.arguments if existing else None)
     flags = {"durable": durable, "exclusive": exclusive, "auto_delete": auto_delete}
-    record = _find_equivalent_queue(session, name, arguments, **flags)
+    record = None if condition else _find_equivalent_queue(session, name, arguments, **flags)
     if record is not None and (state := (yield from renew_queue(script, record))) is not None:
         session.context.counters.churn.queue_declared += 1
         return record.name, state
@@ -161,6 +168,7 @@ def declare_queue(
     yield from _check_memory(script, charge, lambda: node.metadata.topology.queue(session.vhost, name))
     target = dead_letter_target(arguments)
     command = yield from _with_confinement(script, changes.declare_queue, CONFINED_QUEUE, name, target)
+    command = _with_condition(command, condition)
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
     session.has_metadata_state = session.has_metadata_state or exclusive
     is_stream = arguments.get("x-queue-type") == "stream"
@@ -241,37 +249,60 @@ def may_delete_itself(record: QueueRecord) -> bool:
 
 
 def delete_queue(
-    script: Sequencer[Any], name: str, *, if_unused: bool, if_empty: bool, counts_all: bool = False
+    script: Sequencer[Any],
+    name: str,
+    *,
+    if_unused: bool,
+    if_empty: bool,
+    counts_all: bool = False,
+    uid: int | None = None,
 ) -> Generator[None, Any, Removal]:
-    """Returns how many messages it had: none if there is no such queue. See `commands.delete_queue`."""
+    """Returns how many messages it had: none if there is no such queue. See `commands.delete_queue`.
+
+    With `uid`, raises ConditionFailed unless it deletes that very queue.
+    """
     session = script.session
     yield from require_access(script, "configure", "queue", name)
     try:
         record = yield from find_queue(script, name)
     except NotFound as error:
         error.drop_traceback()
+        _check_is_same(script, name, uid, None)
         return Removal()
+    _check_is_same(script, name, uid, record)
     command = partial(
         commands.delete_queue, uid=record.uid, if_unused=if_unused, if_empty=if_empty, counts_all=counts_all
     )
     value = yield from _remove(script, _delete_and_audit, record, command)
-    if isinstance(value, Rejection) and value is not Rejection.NO_QUEUE:
+    if value is Rejection.NO_QUEUE:
+        _check_is_same(script, name, uid, None)
+    elif isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     return Removal.of(value) if isinstance(value, int | bytes) else Removal()
 
 
-def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, Removal]:
-    """Returns how many messages were removed."""
+def purge_queue(
+    script: Sequencer[Any], name: str, *, uid: int | None = None
+) -> Generator[None, Any, Removal]:
+    """Returns how many messages were removed. For `uid`, see `delete_queue`."""
     record = yield from _find_purgeable(script, name)
     with AuditedChange(script.session.node, Detail("queue", "purged", record.vhost, record.name)) as change:
         yield from change.announce(script)
         record = yield from _find_purgeable(script, name)
+        _check_is_same(script, name, uid, record)
         value = yield from _remove(
             script, partial(_purge, change), record, partial(commands.purge, uid=record.uid)
         )
     if isinstance(value, Rejection):
         raise rejection_error(script.session, value, name)
     return Removal.of(value)
+
+
+def _check_is_same(script: Sequencer[Any], name: str, uid: int | None, found: QueueRecord | None) -> None:
+    """A shard knows no condition, but its commands name the uid, and so never hit a later queue of the same name."""
+    if uid is not None and (found is None or found.uid != uid):
+        subject = Subject(Kind.QUEUE, script.session.vhost, name)
+        raise subject.gone() if found is None else subject.changed()
 
 
 def _find_purgeable(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
@@ -412,6 +443,14 @@ def _with_confinement(
     find_note = partial(confinement_note, script.session, component, changes.strip_name(name), target)
     note = yield from decided(script, script.session, find_note)
     return lambda *args, **kwargs: command(*args, **kwargs) + note
+
+
+def _with_condition(
+    command: Callable[Fields, commands.Parts], condition: Condition | None
+) -> Callable[Fields, commands.Parts]:
+    if condition is None:
+        return command
+    return lambda *args, **kwargs: condition.guard(command(*args, **kwargs))
 
 
 def _has_alternate(script: Sequencer[Any], name: str, alternate: str) -> bool:

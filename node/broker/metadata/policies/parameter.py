@@ -1,6 +1,7 @@
 """Runtime parameters: JSON values that the cluster stores for links and tools. No queue or exchange uses them."""
 
 import json
+from hashlib import sha256
 from typing import Any, NamedTuple
 
 from node.errors import PreconditionFailed
@@ -14,6 +15,8 @@ CLUSTER_NAME = "cluster_name"
 TRACE_RULE_COMPONENT = "trace_rule"
 """The component of the rules that choose messages to follow. Their vhost is in their value, not in their names, so no
 client lists or writes them, and definitions leave them out."""
+DELETE_PROTECTION_KEY = "protected_from_deletion"
+"""In the metadata of a vhost. Warren keeps it as a global parameter, so that definitions include it."""
 
 ParameterKey = tuple[str, str, str]
 """The vhost, the component and the name of a parameter."""
@@ -37,6 +40,16 @@ class Parameter(NamedTuple):
     @property
     def value(self) -> Any:
         return _decode_json_value(self.text)
+
+
+def protection_parameter_name(vhost: object) -> str:
+    """The name of the global parameter that protects a vhost."""
+    return f"{DELETE_PROTECTION_KEY}:{vhost}"
+
+
+def trace_rule_parameter_name(vhost: str, name: str) -> str:
+    """Both names together may be too long for it."""
+    return f"{name[:100]} {sha256(repr((vhost, name)).encode()).hexdigest()[:16]}"
 
 
 def encode_json_value(value: Any) -> str:

@@ -3,7 +3,7 @@
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
 from collections import Counter, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Any, Final, Self
 
@@ -119,6 +119,10 @@ class Accounts(MetadataPart):
         """Also if the exchange is missing, or of another type."""
         row = self._topic_permissions.get((user, vhost), {}).get(exchange)
         return None if row is None else row.permission
+
+    def topic_permission_rows(self, user: str, vhost: str) -> Mapping[str, TopicPermissionRow]:
+        """By exchange."""
+        return self._topic_permissions.get((user, vhost), {})
 
     def has_topic_permissions(self, vhost: str, exchange: str) -> bool:
         """Whether any user has one for this name."""

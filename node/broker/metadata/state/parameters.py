@@ -12,6 +12,7 @@ from node.broker.metadata.policies.parameter import (
     TRACE_RULE_COMPONENT,
     Parameter,
     ParameterKey,
+    protection_parameter_name,
 )
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
@@ -47,6 +48,11 @@ class Parameters(MetadataPart):
         parameter = self.get("", "", CLUSTER_NAME)
         name = None if parameter is None else parameter.value
         return name if isinstance(name, str) else None
+
+    def is_vhost_protected(self, vhost: str) -> bool:
+        """From deletion."""
+        parameter = self.get("", "", protection_parameter_name(vhost))
+        return parameter is not None and parameter.value is True
 
     # -- for the machine
 

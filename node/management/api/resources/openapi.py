@@ -67,12 +67,20 @@ API_DESCRIPTION: Final = (
     "For such names, encode each segment twice, and add `encoded=twice` to the query: "
     "`/api/queues/%252F/%252E%252E?encoded=twice`."
 )
+CONDITION_PARAMETERS: Final = [
+    {"name": name, "in": "header", "schema": STRING, "description": text}
+    for name, text in (
+        ("If-Match", "Only if the object has one of these ETags; with `*`, only if it exists."),
+        ("If-None-Match", "Only if the object has none of these ETags; with `*`, only if it does not exist."),
+    )
+]
+ETAG_HEADERS: Final = {"ETag": {"schema": STRING, "description": "For the `If-Match` of a later change."}}
 UNAUTHORIZED_TEXT: Final = "Authentication failed, or the user is not authorized."
 ERRORS: Final = {
     "400": "The request is invalid.",
     "404": "Not found.",
     "409": "The cluster is retired, or the request conflicts with its state.",
-    "412": "The virtual host is protected from deletion.",
+    "412": "A condition of the request does not hold, or the virtual host is protected from deletion.",
     "503": "No quorum is reachable.",
 }
 
@@ -152,6 +160,10 @@ def _operation(resource: Resource, method: str) -> Operation:
         "parameters": [{"name": name, "in": "query", "schema": schema} for name, schema in query.items()],
         "responses": _responses(kinds),
     }
+    if resource.has_subject and method == "GET":
+        operation["responses"]["200"] = operation["responses"]["200"] | {"headers": ETAG_HEADERS}
+    elif resource.has_subject:
+        operation["parameters"] += CONDITION_PARAMETERS
     if resource.is_deprecated:
         operation["deprecated"] = True
     if inputs.has_messages:

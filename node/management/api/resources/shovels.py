@@ -3,6 +3,7 @@
 import datetime as dt
 from typing import Any
 
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import LinkAction
 from node.links.shovel.kind import SHOVEL
 from node.management.api.request import ApiRequest, Tag
@@ -31,6 +32,9 @@ class OneShovel(
     Resource, path="shovels/vhost/{vhost}/{name}", read_tag=Tag.POLICYMAKER, write_tag=Tag.POLICYMAKER
 ):
     """One shovel."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PARAMETER, request.vhost, request["name"], SHOVEL.component)
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its parameter."""

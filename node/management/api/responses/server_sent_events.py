@@ -62,4 +62,5 @@ async def stream_events(request: web.Request, poll: Poll, health: Callable[[], o
 def _event(number: int, polled: web.Response) -> bytes:
     body = polled.body if isinstance(polled.body, bytes) else b""
     head = json.dumps([number, polled.status])[:-1].encode()
-    return b"event: answer\ndata: " + head + b"," + (body or b"null") + b"]\n\n"
+    etag = b"," + json.dumps(polled.headers["ETag"]).encode() if "ETag" in polled.headers else b""
+    return b"event: answer\ndata: " + head + b"," + (body or b"null") + etag + b"]\n\n"

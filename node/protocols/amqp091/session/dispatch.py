@@ -56,7 +56,9 @@ def _exchange_declare(channel: AmqpChannel, method: methods.ExchangeDeclare) -> 
         yield from declare.check_exchange(channel, name)
     else:
         flags = {"durable": method.durable, "auto_delete": method.auto_delete, "internal": method.internal}
-        yield from declare.declare_exchange(channel, name, method.type, method.arguments, **flags)
+        yield from declare.declare_exchange(
+            channel, name, method.type, method.arguments, condition=None, **flags
+        )
     channel.answer(methods.ExchangeDeclareOk())
 
 
@@ -79,7 +81,9 @@ def _queue_declare(channel: AmqpChannel, method: methods.QueueDeclare) -> Script
         state = yield from declare.inspect_queue(channel, name)
     else:
         flags = {"durable": method.durable, "exclusive": method.exclusive, "auto_delete": method.auto_delete}
-        name, state = yield from declare.declare_queue(channel, name, method.arguments, **flags)
+        name, state = yield from declare.declare_queue(
+            channel, name, method.arguments, condition=None, **flags
+        )
     channel.last_queue = name
     if method.passive and method.arguments.get(DELAYED_ARGUMENT) is True:
         first_s, last_s = min(state.first_due_s, DUE_S_MAX), min(state.last_due_s, DUE_S_MAX)

@@ -6,9 +6,17 @@ from typing import Annotated, Any
 from pydantic import Field, PlainValidator, WithJsonSchema
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import normalize_limits, version_of_limits
+from node.broker.metadata.accounts.limits import (
+    LIMIT_NAMES,
+    check_limits,
+    normalize_limits,
+    version_of_limits,
+)
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Limits, Scope
-from node.management.api.parsing.models import Model, takes
+from node.errors import PreconditionFailed
+from node.management.api import errors
+from node.management.api.parsing.models import Model, Object, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.access.users import find_user
@@ -30,6 +38,12 @@ class LimitBody(Model):
     )
 
 
+class LimitsBody(Model):
+    value: Object = Field(
+        description="Limits by their names. Null clears one, and those that are not named stay."
+    )
+
+
 class UserLimits(Resource, path="user-limits", read_tag=ADMIN):
     """User limits."""
 
@@ -38,8 +52,11 @@ class UserLimits(Resource, path="user-limits", read_tag=ADMIN):
         return _list(Scope.USER, request.metadata.limits.all(Scope.USER))
 
 
-class LimitsOfUser(Resource, path="user-limits/{user}"):
+class LimitsOfUser(Resource, path="user-limits/{user}", write_tag=ADMIN):
     """The limits of one user."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.USER_LIMITS, name=request["user"])
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """Get them as a list of zero or one item. Only administrators may read another user's."""
@@ -47,18 +64,28 @@ class LimitsOfUser(Resource, path="user-limits/{user}"):
             request.require_tag(ADMIN)
         return _list_one(request, Scope.USER, find_user(request).name)
 
+    @takes(LimitsBody)
+    async def patch(self, request: ApiRequest) -> None:
+        """Set or clear several limits. If one is invalid, none is changed."""
+        await _set(request, Scope.USER, find_user(request).name, request.body(LimitsBody).value)
+
 
 class OneUserLimit(Resource, path="user-limits/{user}/{limit}", write_tag=ADMIN):
     """`max-connections`, `max-channels` or `max-publish-rate` of a user."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.USER_LIMIT, name=request["user"], part=request["limit"])
+
     @takes(LimitBody)
     async def put(self, request: ApiRequest) -> None:
         """Set the limit to `value`; a negative value means unlimited."""
-        await _set(request, Scope.USER, find_user(request).name, request.body(LimitBody).value)
+        await _set(
+            request, Scope.USER, find_user(request).name, {request["limit"]: request.body(LimitBody).value}
+        )
 
     async def delete(self, request: ApiRequest) -> None:
         """Clear the limit."""
-        await _set(request, Scope.USER, find_user(request).name, None)
+        await _set(request, Scope.USER, find_user(request).name, {request["limit"]: None})
 
 
 class VhostLimits(Resource, path="vhost-limits", read_tag=ADMIN):
@@ -69,34 +96,59 @@ class VhostLimits(Resource, path="vhost-limits", read_tag=ADMIN):
         return _list(Scope.VHOST, request.metadata.limits.all(Scope.VHOST))
 
 
-class LimitsOfVhost(Resource, path="vhost-limits/{vhost}"):
+class LimitsOfVhost(Resource, path="vhost-limits/{vhost}", write_tag=ADMIN):
     """The limits of one virtual host."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.VHOST_LIMITS, request["vhost"])
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """Get them as a list of zero or one item."""
         return _list_one(request, Scope.VHOST, request.vhost)
 
+    @takes(LimitsBody)
+    async def patch(self, request: ApiRequest) -> None:
+        """Set or clear several limits. If one is invalid, none is changed."""
+        await _set(request, Scope.VHOST, request.vhost, request.body(LimitsBody).value)
+
 
 class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", write_tag=ADMIN):
     """`max-connections`, `max-queues`, `max-publish-rate` or `max-stored-bytes` of a virtual host."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.VHOST_LIMIT, request["vhost"], part=request["limit"])
+
     @takes(LimitBody)
     async def put(self, request: ApiRequest) -> None:
         """Set the limit to `value`; a negative value means unlimited."""
-        await _set(request, Scope.VHOST, request.vhost, request.body(LimitBody).value)
+        await _set(request, Scope.VHOST, request.vhost, {request["limit"]: request.body(LimitBody).value})
 
     async def delete(self, request: ApiRequest) -> None:
         """Clear the limit."""
-        await _set(request, Scope.VHOST, request.vhost, None)
+        await _set(request, Scope.VHOST, request.vhost, {request["limit"]: None})
 
 
-async def _set(request: ApiRequest, scope: Scope, name: str, value: int | str | None) -> None:
-    limits = normalize_limits({request["limit"]: value})
+async def _set(request: ApiRequest, scope: Scope, name: str, given: Mapping[str, Any]) -> None:
+    if len(given) > len(LIMIT_NAMES[scope]):
+        raise errors.bad_request(f"a {scope.value} has only the limits {', '.join(LIMIT_NAMES[scope])}")
+    limits = normalize_limits(given)
+    if invalid := _field_errors(scope, limits):
+        raise errors.bad_request(next(iter(invalid.values())), invalid)
     await request.require(version_of_limits(limits))
     await request.change(
         f"{scope.value} {name!r}: limits {limits}",
         lambda request_id: changes.set_limits(request_id, scope, name, limits),
     )
+
+
+def _field_errors(scope: Scope, limits: Mapping[str, Any]) -> dict[str, str]:
+    invalid = {}
+    for name, value in limits.items():
+        try:
+            check_limits(scope, {name: value})
+        except PreconditionFailed as error:
+            invalid[name] = error.text
+    return invalid
 
 
 def _list_one(request: ApiRequest, scope: Scope, name: str) -> Listing[Any]:

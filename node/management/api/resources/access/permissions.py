@@ -6,6 +6,7 @@ from typing import Any
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern, needs_new_syntax
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Permission
 from node.broker.version import Capability
 from node.management.api import errors
@@ -51,6 +52,9 @@ class PermissionsOfVhost(Resource, path="vhosts/{vhost}/permissions", read_tag=A
 
 class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN, write_tag=ADMIN):
     """The permissions of one user in one virtual host."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PERMISSION, request["vhost"], request["user"])
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the configure, write and read patterns."""

@@ -5,6 +5,7 @@ from typing import Any
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.topic_patterns import check_topic_pattern, version_of_topic_pattern
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import TopicPermission
 from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
@@ -59,6 +60,12 @@ class TopicPermissionsOfUserInVhost(
 ):
     """The topic permissions of one user in one virtual host."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        vhost, user = request["vhost"], request["user"]
+        if request.method == "PUT":
+            return Subject(Kind.TOPIC_PERMISSION, vhost, user, request.body(TopicPermissionBody).exchange)
+        return Subject(Kind.TOPIC_PERMISSIONS, vhost, user)
+
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them, one per exchange."""
         return list_permissions(request, _find(request))
@@ -95,6 +102,9 @@ class OneTopicPermission(
     Resource, path="topic-permissions/{vhost}/{user}/{exchange}", read_tag=ADMIN, write_tag=ADMIN
 ):
     """The topic permission of one user at one exchange."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.TOPIC_PERMISSION, request["vhost"], request["user"], request["exchange"])
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the write and read patterns."""

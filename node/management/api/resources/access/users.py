@@ -16,6 +16,7 @@ from node.broker.metadata.accounts.passwords import (
     import_hash,
     required_version,
 )
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Scope, UserRecord
 from node.broker.metadata.sites import STANDBY_TAG
 from node.broker.version import Capability
@@ -90,6 +91,9 @@ class BulkDelete(Resource, path="users/bulk-delete", write_tag=ADMIN):
 
 class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
     """One user."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.USER, name=request["user"])
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the user's tags, limits and password hash."""

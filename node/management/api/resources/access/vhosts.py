@@ -1,19 +1,22 @@
 """`/api/vhosts`: virtual hosts."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any, ClassVar
 
 from pydantic import BeforeValidator
 
 from cluster.roster import node_name_of
 from node.broker.metadata import changes
+from node.broker.metadata.conditions import Kind, Subject
+from node.broker.metadata.policies.parameter import DELETE_PROTECTION_KEY, protection_parameter_name
 from node.broker.metadata.records import VhostMetadata
 from node.broker.version import Capability
 from node.limits import DESCRIPTION_SIZE_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, Tags, check_unicode, takes
 from node.management.api.rate_details import SampleRange, show_lengths
-from node.management.api.request import ApiRequest, ManagedNode, Tag
+from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.queues import (
     SAMPLE_RANGES,
@@ -23,7 +26,7 @@ from node.management.api.resources.topology.queues import (
     totals_per_vhost,
 )
 from node.management.api.responses.pagination import Listing, searchable_columns
-from node.management.definitions.definitions import DELETE_PROTECTION_KEY, protection_parameter_name
+from node.management.interfaces import Command
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
 from node.system.cooperative import yield_if_due
@@ -53,6 +56,9 @@ class Vhosts(Resource, path="vhosts"):
 class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR):
     """One virtual host."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.VHOST, request["vhost"])
+
     @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its metadata, message counts and rates."""
@@ -77,31 +83,29 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
         switches_tracing = body.tracing is not None and body.tracing != is_traced
         if switches_tracing:
             await request.require(Capability.TRACING)
+        commands: dict[str, Command] = {}
         if is_new:
-            await request.change(
-                f"vhost {name!r}: added", lambda request_id: changes.add_vhost(request_id, name)
-            )
+            commands[f"vhost {name!r}: added"] = partial(changes.add_vhost, name=name)
             if request.caller.grant is None:  # else only the token says what the caller may do
-                await request.change(
-                    f"vhost {name!r}: all permissions for user {user!r}",
-                    lambda request_id: changes.set_permissions(request_id, user, name, ".*", ".*", ".*"),
+                commands[f"vhost {name!r}: all permissions for user {user!r}"] = partial(
+                    changes.set_permissions, user=user, vhost=name, configure=".*", write=".*", read=".*"
                 )
         if vhost_metadata != before:
-            await request.change(
-                f"vhost {name!r}: {vhost_metadata}",
-                lambda request_id: changes.set_vhost_metadata(request_id, name, vhost_metadata),
+            commands[f"vhost {name!r}: {vhost_metadata}"] = partial(
+                changes.set_vhost_metadata, name=name, metadata=vhost_metadata
             )
         if switches_tracing:
-            await request.change(
-                f"vhost {name!r}: tracing {'off' if is_traced else 'on'}",
-                lambda request_id: changes.set_tracing(request_id, name, is_on=not is_traced),
+            commands[f"vhost {name!r}: tracing {'off' if is_traced else 'on'}"] = partial(
+                changes.set_tracing, vhost=name, is_on=not is_traced
             )
+        if commands:
+            await request.node.changes.change_together(request.caller, commands, request.condition)
         return Created() if is_new else None
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete it with everything in it, and close its connections."""
         name = request.vhost
-        if _is_protected(request.node, name):
+        if request.metadata.parameters.is_vhost_protected(name):
             raise errors.ApiError(412, "precondition_failed", f"vhost {name!r} is protected from deletion")
         await request.change(
             f"vhost {name!r}: deleted", lambda request_id: changes.delete_vhost(request_id, name)
@@ -112,6 +116,9 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
     """Deletion protection of a virtual host."""
 
     required_versions: ClassVar = {"POST": Capability.DEFINITIONS}
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.VHOST, request["vhost"])
 
     async def post(self, request: ApiRequest) -> None:
         """Enable it."""
@@ -126,7 +133,7 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
     async def delete(self, request: ApiRequest) -> None:
         """Disable it. Succeeds if it is not enabled."""
         vhost = request.vhost
-        if _is_protected(request.node, vhost):
+        if request.metadata.parameters.is_vhost_protected(vhost):
             await request.change(
                 f"vhost {vhost!r}: no longer protected from deletion",
                 lambda request_id: changes.clear_parameter(
@@ -158,7 +165,7 @@ def show_vhost(
         "description": vhost_metadata.description,
         "tags": list(vhost_metadata.tags),
         "default_queue_type": "classic",  # of a queue declared without a type
-        DELETE_PROTECTION_KEY: _is_protected(node, name),
+        DELETE_PROTECTION_KEY: request.metadata.parameters.is_vhost_protected(name),
     }
     return {
         "name": name,
@@ -173,8 +180,3 @@ def show_vhost(
         "messages_in_streams": totals.lengths.stream_messages,
         "messages_total": totals.lengths.total,
     }
-
-
-def _is_protected(node: ManagedNode, vhost: str) -> bool:
-    parameter = node.view.metadata.parameters.get("", "", protection_parameter_name(vhost))
-    return parameter is not None and parameter.value is True

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.policies.parameter import Parameter
+from node.broker.metadata.conditions import Kind, Subject
+from node.broker.metadata.policies.parameter import Parameter, protection_parameter_name
 from node.broker.metadata.records import NAME_SIZE_MAX
 from node.broker.version import Capability
 from node.links.kinds import KINDS
@@ -19,7 +20,6 @@ from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
-from node.management.definitions.definitions import protection_parameter_name
 from node.management.links import LinkChanges
 from node.system import logs
 
@@ -69,6 +69,9 @@ class OneParameter(
 ):
     """One parameter."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PARAMETER, request.vhost, request["name"], request["component"])
+
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its value."""
         return show_parameter(find_parameter(request, request.vhost, request["component"]))
@@ -95,6 +98,9 @@ class OneGlobalParameter(
     Resource, path="global-parameters/{name}", read_tag=POLICYMAKER, write_tag=POLICYMAKER
 ):
     """One global parameter."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.GLOBAL_PARAMETER, name=request["name"])
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its value."""

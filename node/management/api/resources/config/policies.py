@@ -17,6 +17,7 @@ from pydantic import AfterValidator, Field
 from node.broker.argument_tables import EMPTY, check_fits_frame
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.policies.definition import (
     FEDERATION_KEYS,
     effective_definition,
@@ -87,6 +88,9 @@ class OnePolicy(
     required_versions: ClassVar = {"PUT": Capability.POLICIES, "DELETE": Capability.POLICIES}
     is_operator = False
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return _subject(request, is_operator=self.is_operator)
+
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its pattern, definition and priority."""
         return show_policy(_find(request, is_operator=self.is_operator))
@@ -136,6 +140,9 @@ class PolicyDryRun(
 
     is_operator = False
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return _subject(request, is_operator=self.is_operator)
+
     @takes(PolicyBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Preview its creation or replacement."""
@@ -174,6 +181,10 @@ class OperatorPolicyDryRun(
     """The effects of a change to an operator policy. Nothing is changed."""
 
     is_operator = True
+
+
+def _subject(request: ApiRequest, *, is_operator: bool) -> Subject:
+    return Subject(Kind.OPERATOR_POLICY if is_operator else Kind.POLICY, request.vhost, request["policy"])
 
 
 def _find(request: ApiRequest, *, is_operator: bool) -> Policy:

@@ -23,8 +23,8 @@ class Watch(Resource, path="watch"):
     async def get(self, request: ApiRequest) -> EventStream:
         """Poll the paths in `ask`. Sends `answer` for each response that has changed, and `round` after each poll.
 
-        The data of `answer` is the index of the path, the status and the body. The stream ends after about 25
-        seconds. Polls are spaced so that a stream uses less than 1 % of a CPU, unless a node or a leader changes.
+        The data of `answer` is the index of the path, the status, the body and any ETag. The stream ends after about
+        25 seconds. Polls are spaced so that a stream uses less than 1 % of a CPU, unless a node or a leader changes.
         """
         try:
             paths = json.loads(request.params(WatchParams).ask)

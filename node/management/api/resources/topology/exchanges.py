@@ -6,6 +6,8 @@ from typing import Any
 
 from pydantic import Field
 
+from node.broker.metadata.changes import strip_name
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import ExchangeRecord
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, takes
@@ -62,6 +64,9 @@ class ExchangesOfVhost(Resource, path="exchanges/{vhost}"):
 class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
     """One exchange."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return _subject(request)
+
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its type, arguments and message rates."""
@@ -77,7 +82,15 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         name, flags = exchange_name(request), body.model_dump(exclude={"type", "arguments"})
         is_new = request.metadata.topology.exchange(request.vhost, name) is None
         async with request.client() as client:
-            await client.run(declare.declare_exchange, "exchange", name, body.type, body.arguments, **flags)
+            await client.run(
+                declare.declare_exchange,
+                "exchange",
+                name,
+                body.type,
+                body.arguments,
+                **flags,
+                condition=request.condition,
+            )
         add_warnings(request, _outcome_of_declaration(request, body))
         return Created() if is_new else None
 
@@ -87,11 +100,20 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         find_exchange(request)
         flags = dict(request.params(DeleteParams))
         async with request.client() as client:
-            await client.run(declare.delete_exchange, "exchange", exchange_name(request), **flags)
+            await client.run(
+                declare.delete_exchange,
+                "exchange",
+                exchange_name(request),
+                **flags,
+                condition=request.condition,
+            )
 
 
 class ExchangeDryRun(Resource, path="dry-run/exchanges/{vhost}/{exchange}", serves_retired=True):
     """The effects of an exchange's arguments, as for a policy. Nothing is changed."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return _subject(request)
 
     @takes(ExchangeBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
@@ -109,6 +131,10 @@ def _outcome_of_declaration(request: ApiRequest, body: ExchangeBody) -> Outcome:
     ]
     missing = missing_in_arguments(request.metadata, "exchange", vhost, name, body.arguments)
     return Outcome(1, overridden=ignored, warnings=list(missing))
+
+
+def _subject(request: ApiRequest) -> Subject:
+    return Subject(Kind.EXCHANGE, request.vhost, strip_name(exchange_name(request)))
 
 
 def exchange_name(request: ApiRequest) -> str:

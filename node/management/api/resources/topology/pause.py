@@ -1,17 +1,21 @@
 """`.../pause`: suspend and resume deliveries from a queue."""
 
 from node.broker.effects import Rejection
+from node.broker.metadata.conditions import Subject
 from node.broker.queues.commands import pause_queue
 from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.topology.queues import find_queue, find_queue_after_cutover
+from node.management.api.resources.topology.queues import find_queue, queue_subject
 
 
 class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.ADMINISTRATOR):
     """Paused deliveries from a queue. Consumers stay connected, and publishing continues."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return queue_subject(request)
 
     async def put(self, request: ApiRequest) -> None:
         """Pause deliveries, cluster-wide, until a `DELETE`."""
@@ -28,7 +32,7 @@ async def _set_paused(request: ApiRequest, *, is_paused: bool) -> None:
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await request.require(Capability.QUEUE_OPERATIONS)
-    record = await find_queue_after_cutover(request)
+    record = errors.found_or_404(await request.node.changes.queue_after_cutover(record.uid))
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
     reply = await request.node.changes.submit_to_queue(
         request.caller,

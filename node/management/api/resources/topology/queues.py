@@ -13,6 +13,8 @@ from pydantic import AfterValidator, Field
 
 from cluster.types import transient_group_of, transient_owner_of
 from node.broker.argument_tables import check_fits_frame, encode_table
+from node.broker.metadata.changes import strip_name
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.declare_checks import (
     check_limits_have_key,
     check_queue_arguments,
@@ -146,6 +148,9 @@ class QueuesOfUser(Resource, path="users/{user}/queues"):
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return queue_subject(request)
+
     @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting.
@@ -176,7 +181,14 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         body = request.body(QueueBody)
         flags = {"durable": body.durable, "auto_delete": body.auto_delete, "exclusive": False}
         async with request.client() as client:
-            await client.run(declare.declare_queue, "queue", request["queue"], body.arguments, **flags)
+            await client.run(
+                declare.declare_queue,
+                "queue",
+                request["queue"],
+                body.arguments,
+                **flags,
+                condition=request.condition,
+            )
         if body.arguments and (record := request.metadata.topology.queue(request.vhost, request["queue"])):
             add_warnings(request, outcome_of_declaration(request.metadata, record))
         return Created() if is_new else None
@@ -185,11 +197,12 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
         """Delete it, optionally only `if-unused`, or `if-empty`: if its `messages_total` is 0."""
         record, params = find_queue(request), request.params(DeleteParams)
+        uid = record.uid if request.is_conditional else None
         if params.if_empty and request.metadata.version < Capability.TOTAL_COUNTS:
             await _check_empty(request, record)
         flags = {"if_unused": params.if_unused, "if_empty": params.if_empty, "counts_all": True}
         async with request.client() as client:
-            removal = await client.run(declare.delete_queue, "queue", request["queue"], **flags)
+            removal = await client.run(declare.delete_queue, "queue", request["queue"], **flags, uid=uid)
         return {"removed": removal.total} if params.count else None
 
     @takes(QueuePatchBody, query=EffectsParams)
@@ -203,7 +216,7 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         _check_key_limits(proposal, arguments)
         async with report_effects(request, proposal) as effects:
             await request.node.changes.change_queue(
-                request.caller, request["vhost"], request["queue"], arguments
+                request.caller, request["vhost"], request["queue"], arguments, request.condition
             )
         return effects
 
@@ -223,6 +236,9 @@ class QueueDryRun(Resource, path="dry-run/queues/{vhost}/{queue}", serves_retire
         record = QueueRecord(0, vhost, name, 0, body.durable, body.auto_delete, encode_table(arguments))
         policies = proposed_policies(request.metadata, vhost, {})
         return outcome_of_declaration(request.metadata, under_policies(record, policies)).show()
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return queue_subject(request)
 
     @takes(QueuePatchBody)
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
@@ -283,13 +299,21 @@ class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
 class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
     """The contents of a queue."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return queue_subject(request)
+
     @takes(query=RemovalParams)
     async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
         """Purge its ready messages, and its dead letters that wait. Delayed and unacked messages stay."""
         params = request.params(RemovalParams)
+        uid = find_queue(request).uid if request.is_conditional else None
         async with request.client() as client:
-            removal = await client.run(declare.purge_queue, "queue", request["queue"])
+            removal = await client.run(declare.purge_queue, "queue", request["queue"], uid=uid)
         return {"removed": removal.total} if params.count else None
+
+
+def queue_subject(request: ApiRequest) -> Subject:
+    return Subject(Kind.QUEUE, request.vhost, strip_name(request["queue"]))
 
 
 def find_queue(request: ApiRequest) -> QueueRecord:

@@ -2,14 +2,14 @@
 
 from contextlib import suppress
 from functools import partial
-from hashlib import sha256
 from typing import Any, Final
 
 from pydantic import Field
 
 from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes
-from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
+from node.broker.metadata.conditions import Kind, Subject
+from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT, trace_rule_parameter_name
 from node.broker.version import Capability
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
@@ -41,8 +41,18 @@ class TraceRules(Resource, path="trace/rules", read_tag=Tag.POLICYMAKER):
         return Listing(rules, Rule._asdict, lambda rule: (rule.vhost, rule.name))
 
 
-class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLICYMAKER):
+class TraceRule(
+    Resource, path="trace/rules/{vhost}/{name}", read_tag=Tag.POLICYMAKER, write_tag=Tag.POLICYMAKER
+):
     """One such rule."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.TRACE_RULE, request.vhost, request["name"])
+
+    async def get(self, request: ApiRequest) -> dict[str, Any]:
+        """Get it, unless it has ended."""
+        key = trace_rule_parameter_name(request.vhost, request["name"])
+        return errors.found_or_404(_active_rules(request).get(key))._asdict()
 
     @takes(RuleBody)
     async def put(self, request: ApiRequest) -> Created | None:
@@ -50,7 +60,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
         vhost, name, body = request.vhost, request["name"], request.body(RuleBody)
         _check(name, body)
         await request.require(Capability.TRACING)
-        key, running = _parameter_name(vhost, name), _active_rules(request)
+        key, running = trace_rule_parameter_name(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")
         until_ms = request.view.cluster_ms() + 1000 * body.seconds
@@ -73,7 +83,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
 
     async def delete(self, request: ApiRequest) -> None:
         """End it now. The timelines that it has begun go on."""
-        key = _parameter_name(request.vhost, request["name"])
+        key = trace_rule_parameter_name(request.vhost, request["name"])
         await _clear(request, key, errors.found_or_404(_active_rules(request).get(key)))
 
 
@@ -82,11 +92,6 @@ async def _clear(request: ApiRequest, key: str, rule: Rule) -> None:
         f"trace rule {rule.name!r} in vhost {rule.vhost!r}: ended",
         partial(changes.clear_parameter, vhost="", component=TRACE_RULE_COMPONENT, name=key),
     )
-
-
-def _parameter_name(vhost: str, name: str) -> str:
-    """The name of its parameter, for which both names together may be too long."""
-    return f"{name[:100]} {sha256(repr((vhost, name)).encode()).hexdigest()[:16]}"
 
 
 def _check(name: str, body: RuleBody) -> None:
