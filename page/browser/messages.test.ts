@@ -9,7 +9,7 @@ const QUEUE = "..";
 const BYTES = Buffer.from([0, 255, 60, 98, 62, 10]);
 
 const button = (name: string) => page.getByRole("button", { name, exact: true });
-const waitForStatus = (text: string) => page.getByRole("status").filter({ hasText: text }).waitFor();
+const waitForStatus = (text: string) => page.locator(".outcome").getByText(text).waitFor();
 const line = (text: string | RegExp) => page.locator("summary", { hasText: text });
 
 async function publish(text: string): Promise<void> {

@@ -1,7 +1,7 @@
 /** Streams, replay, order by key and fairness. integration/page/test_page_streams.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, expectFailedRequest, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
+import { checkPage, openAndLogIn, openTab, page, problems, setPreference } from "./harness";
 
 const { PAGE = "", ODD = "" } = process.env;
 const dialog = () => page.getByRole("dialog");
@@ -34,9 +34,8 @@ test("a truncation says what it deletes, and a reader then shows what it missed"
   await page.goto(`${PAGE}#/queues/%2F/events`);
   await button("Truncate stream").click();
   await dialog().getByRole("spinbutton").fill("9999");
-  await submit("Truncate stream");
-  await dialog().getByText("whose next offset is 1200").waitFor();
-  await expectFailedRequest(400, "truncate");
+  await dialog().getByText("its next offset is 1,200").waitFor();
+  assert.ok(await dialog().getByRole("button", { name: "Truncate stream" }).isDisabled());
   await dialog().getByRole("spinbutton").fill("100");
   await dialog().getByText("Messages to be lost: 100.").waitFor();
   await page.evaluate("scrollTo(0, 0)");

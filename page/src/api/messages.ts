@@ -29,30 +29,46 @@ export interface MessagePage {
   messages: Message[];
   /** The cursor of the next page; null at the end. */
   next: string | null;
+  /** Keeps later messages out of another request. It is missing until all nodes have release 1.3. */
+  until?: string;
+  /** Messages that may match, and that no replica could read. */
+  unreadable: number;
 }
 
 /** The vhost and the name of a queue. */
 export type QueueName = readonly [string, string];
 export type Filters = Readonly<Record<string, string>>;
-/** Messages by their ids, or all that a search finds. */
-export type MessageSelection = { ids: readonly string[] } | { filters: Filters };
 
 export const PAGE_COUNT = 50;
 /** Bodies are truncated to this size. */
 export const SHOWN_BYTES_MAX = 65_536;
-const COUNTED_MAX = 500;
-export const FILTERS = ["state", "text", "header", "routing_key", "offset", "since_ms", "ids"] as const;
+const REQUEST_COUNT_MAX = 500;
+export const FILTERS = ["state", "text", "header", "routing_key", "known_as", "offset", "since_ms", "ids"] as const;
 
-export function browse(queue: QueueName, filters: Filters, from: string, signal: AbortSignal): Promise<MessagePage> {
-  const query = { ...toQuery(filters), from, count: PAGE_COUNT, truncate: SHOWN_BYTES_MAX };
-  return request(["queues", ...queue, "messages"], { query, signal });
+export interface Reading {
+  /** It ends with so many messages. */
+  count: number;
+  /** Bytes of each body. */
+  truncate: number;
+  from?: string | undefined;
+  until?: string | undefined;
+  order?: "queue" | "log";
 }
 
-/** Count the matching messages that can be changed, up to COUNTED_MAX. */
-export async function countMatches(queue: QueueName, filters: Filters): Promise<{ count: number; isAll: boolean }> {
-  const query = { ...toQuery(filters), count: COUNTED_MAX, truncate: 0 };
-  const { messages, next } = await request<MessagePage>(["queues", ...queue, "messages"], { query });
-  return { count: messages.filter(canChange).length, isAll: next === null };
+/**
+ * Read the messages that match, and yield all that is found so far after each request.
+ *
+ * One request searches only some thousand messages, so an empty answer does not mean that nothing matches.
+ */
+export async function* search(queue: QueueName, filters: Filters, reading: Reading, signal: AbortSignal): AsyncGenerator<MessagePage> {
+  let found: MessagePage = { messages: [], next: reading.from ?? "", unreadable: 0 };
+  while (found.next !== null && found.messages.length < reading.count) {
+    const count = Math.min(reading.count - found.messages.length, REQUEST_COUNT_MAX);
+    const query = { ...toQuery(filters), ...reading, from: found.next, count };
+    const page = await request<MessagePage>(["queues", ...queue, "messages"], { query, signal });
+    found = { ...page, messages: [...found.messages, ...page.messages], unreadable: found.unreadable + page.unreadable };
+    yield found;
+  }
 }
 
 /** Unacked messages belong to their consumer. */
@@ -65,48 +81,7 @@ export async function payloadOf(queue: QueueName, id: string): Promise<Blob> {
   return (await fetchResponse(["queues", ...queue, "messages", id, "payload"])).blob();
 }
 
-export type MessageAction =
-  | { do: "delete" | "redrive" }
-  | { do: "move"; to: string }
-  | { do: "reschedule"; delay_ms: number }
-  | { do: "reschedule"; deliver_at_ms: number };
-
-const DONE = { delete: "deleted", move: "moved", redrive: "redriven", reschedule: "rescheduled" } as const;
-const REFUSALS = ["no_room", "duplicates", "would_expire", "target_gone"];
-
-/** How many messages were changed. The target of a move has not stored `refused`, and has yet to answer for `pending`. */
-export interface ActionResult {
-  done: number;
-  refused: number;
-  pending: number;
-}
-
-/**
- * Apply an action in batches of some thousand messages, and report progress after each.
- *
- * Fewer may be changed than were selected: a consumer may have taken some meanwhile.
- */
-export async function change(
-  queue: QueueName, action: MessageAction, selection: MessageSelection, onProgress: (result: ActionResult) => void,
-): Promise<ActionResult> {
-  const { do: name, ...params } = action;
-  const selector = "ids" in selection ? selection : { ...toQuery(selection.filters), all: true };
-  const result = { done: 0, refused: 0, pending: 0 };
-  let from: string | undefined;
-  do {
-    const answer: Record<string, number> & { next: string | null } = await request(
-      ["queues", ...queue, "messages", name], { method: "POST", body: { ...params, ...selector, from } },
-    );
-    result.done += answer[DONE[name]] ?? 0;
-    for (const reason of REFUSALS) result.refused += answer[reason] ?? 0;
-    result.pending += answer.pending ?? 0;
-    from = answer.next ?? undefined;
-    onProgress(result);
-  } while (from !== undefined);
-  return result;
-}
-
-function toQuery(filters: Filters): Record<string, string> {
+export function toQuery(filters: Filters): Record<string, string> {
   const entries = FILTERS.map((name) => [name, filters[name]] as const);
   return Object.fromEntries(entries.filter((each): each is [typeof each[0], string] => Boolean(each[1])));
 }

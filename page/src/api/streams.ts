@@ -1,8 +1,8 @@
 /** What only a stream has: offsets, named readers and truncation. */
 import { request } from "./client";
 import { listOf } from "./lists";
-import type { MessagePage } from "./messages";
-import type { Queue } from "./queues";
+import { search } from "./messages";
+import { loadQueue, type Queue } from "./queues";
 
 export interface Reader {
   name: string;
@@ -33,14 +33,28 @@ export function deleteOffset({ vhost, name }: Queue, reader: string): Promise<vo
   return request(["queues", vhost, name, "readers", reader], { method: "DELETE" });
 }
 
-export function truncate({ vhost, name }: Queue, before: Place): Promise<{ deleted: number }> {
-  const body = { before_offset: before.offset, before_ms: before.since_ms };
-  return request(["queues", vhost, name, "truncate"], { method: "POST", body });
+/** Returns how many messages it has deleted. */
+export async function truncate({ vhost, name }: Queue, beforeOffset: number): Promise<number> {
+  const body = { before_offset: beforeOffset };
+  return (await request<{ deleted: number }>(["queues", vhost, name, "truncate"], { method: "POST", body })).deleted;
 }
 
-/** How many messages lie before an offset or a time. */
-export async function countBefore({ vhost, name, stream, messages: all = 0 }: Queue, place: Place, signal: AbortSignal): Promise<number> {
-  const query = { ...place, count: 1, truncate: 0 };
-  const { messages: [first] } = await request<MessagePage>(["queues", vhost, name, "messages"], { query, signal });
-  return first?.offset === undefined ? all : first.offset - (stream?.first_offset ?? first.offset);
+export interface Truncation {
+  beforeOffset: number;
+  count: number;
+  /** The stream's next offset. */
+  end: number;
+}
+
+/** What lies before a place now. A time becomes an offset, which later messages cannot get ahead of. */
+export async function planTruncation({ vhost, name }: Queue, place: Place, signal: AbortSignal): Promise<Truncation> {
+  const { stream } = await loadQueue(vhost, name, signal);
+  const end = stream?.next_offset ?? 0;
+  let beforeOffset = Number(place.offset ?? end);
+  if (place.since_ms !== undefined) {
+    for await (const { messages } of search([vhost, name], { since_ms: String(place.since_ms) }, { count: 1, truncate: 0 }, signal)) {
+      beforeOffset = Math.min(messages[0]?.offset ?? end, end);
+    }
+  }
+  return { beforeOffset, count: Math.max(beforeOffset - (stream?.first_offset ?? end), 0), end };
 }

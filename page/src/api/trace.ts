@@ -1,5 +1,5 @@
 /** What has become of a message, the recent losses, and the rules that choose messages to follow. */
-import { request } from "./client";
+import { ApiError, request } from "./client";
 
 /** What the nodes keep of a message. They never keep its body. */
 interface Ids {
@@ -80,6 +80,11 @@ export async function loadHarmlessDrops(of: Scope, signal: AbortSignal): Promise
   return events.filter(({ is_loss }) => !is_loss);
 }
 
+/** A dead letter has only left its queue. If it is dropped on its way, that is another event. */
+export function isLost({ is_loss, details }: TraceEvent): boolean {
+  return is_loss && !details.dead_lettered;
+}
+
 /** The one by which it can be traced; null if its publisher gave it none. */
 export function traceableId({ message_id, correlation_id, trace_id }: Ids): string | null {
   return message_id || correlation_id || trace_id || null;
@@ -100,8 +105,15 @@ export function loadRules(signal: AbortSignal): Promise<Rule[]> {
   return request(["trace", "rules"], { signal });
 }
 
-export function putRule(vhost: string, name: string, body: { exchange?: string; routing_key: string; seconds: number }): Promise<void> {
-  return request(["trace", "rules", vhost, name], { method: "PUT", body });
+export function hasExchange(vhost: string, name: string): Promise<boolean> {
+  return request(["exchanges", vhost, name]).then(() => true, (error) => {
+    if (error instanceof ApiError && error.status === 404) return false;
+    throw error;
+  });
+}
+
+export function addRule(vhost: string, name: string, body: { exchange?: string; routing_key: string; seconds: number }): Promise<void> {
+  return request(["trace", "rules", vhost, name], { method: "PUT", body, isNew: true });
 }
 
 export function endRule({ vhost, name }: Rule): Promise<void> {

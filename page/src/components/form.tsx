@@ -18,6 +18,7 @@ export interface FormProps {
   /** The accessible name of a form without a heading. */
   label?: string;
   class?: string;
+  role?: "search";
   /** See `Change` for its result. */
   onSubmit: (values: Values, submission: Submission) => Promise<unknown>;
   onInput?: () => void;
@@ -25,7 +26,7 @@ export interface FormProps {
   children: ComponentChildren;
 }
 
-export function Form({ name, title, label, class: className, onSubmit, onInput, formRef, children }: FormProps) {
+export function Form({ name, title, label, class: className, role, onSubmit, onInput, formRef, children }: FormProps) {
   const id = useId();
   const action = useAction();
   const ownRef = useRef<HTMLFormElement>(null);
@@ -48,7 +49,7 @@ export function Form({ name, title, label, class: className, onSubmit, onInput, 
   }
 
   return (
-    <form ref={ref} data-name={name} class={className} aria-label={label} aria-labelledby={title && id} onSubmit={submit} onInput={noteInput} onChange={noteInput}>
+    <form ref={ref} data-name={name} class={className} role={role} aria-label={label} aria-labelledby={title && id} onSubmit={submit} onInput={noteInput} onChange={noteInput}>
       {title && <h2 id={id}>{title}</h2>}
       <FormAction.Provider value={action}>{children}</FormAction.Provider>
     </form>

@@ -2,9 +2,10 @@
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { t } from "../i18n";
-import { formValues } from "../hooks/action";
+import type { Values } from "../hooks/form";
 import { linkTo, route } from "../state/router";
 import { useSlashKey } from "../hooks/slash-key";
+import { Form } from "./form";
 
 /** Counts the searches, so that the same id can be asked for again. */
 export const searches = signal(0);
@@ -15,14 +16,14 @@ export function TraceBox() {
   const id = path[0] === "trace" ? query["id"] ?? "" : "";
   useSlashKey(() => (document.querySelector("main [type=search]") ? null : field.current));
 
-  function search(event: SubmitEvent) {
-    const wanted = formValues(event)["id"]?.trim() ?? "";
+  async function search(values: Values) {
+    const wanted = values["id"]?.trim() ?? "";
     if (wanted === id) searches.value += 1;
     location.hash = linkTo(["trace"], { id: wanted });
   }
 
   return (
-    <form role="search" onSubmit={search}>
+    <Form name="trace-box" role="search" onSubmit={search}>
       <input
         key={id}
         ref={field}
@@ -35,6 +36,7 @@ export function TraceBox() {
         spellcheck={false}
         enterkeyhint="search"
       />
-    </form>
+      <button type="submit" tabIndex={-1} aria-label={t.value.trace.lookUp}>→</button>
+    </Form>
   );
 }

@@ -44,6 +44,7 @@ export const streams = {
     title: (stream: string) => `Truncate stream “${stream}”`,
     warning: "Readers that have not come so far miss these messages. The remaining messages keep their offsets.",
     before: "Delete all before",
+    beyondEnd: (next: string) => `The stream has not come so far: its next offset is ${next}.`,
     lost: (n: string) => `Messages to be lost: ${n}.`,
   },
   purge: "Deletes all stored messages. The stream and its readers stay.",
@@ -68,8 +69,10 @@ export const replay = {
   remaining: (n: string) => `Remaining: ${n}.`,
   stop: "Stop replay",
   stopQuestion: (queue: string) => `Stop the replay of “${queue}”? What it has not delivered stays retained.`,
+  otherReplay: "That replay has ended. The one that has begun since was not stopped.",
   drop: "Delete retained messages",
-  dropQuestion: (queue: string) => `Delete the retained messages of “${queue}”? They can then no longer be replayed. Waiting messages stay.`,
+  dropQuestion: (queue: string, n: string) =>
+    `Delete the retained messages of “${queue}”? They can then no longer be replayed. Waiting messages stay. Messages to be lost: ${n}.`,
 };
 
 export const keys = {

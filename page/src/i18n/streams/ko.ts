@@ -46,6 +46,7 @@ export const streams: typeof en.streams = {
     title: (stream) => `“${stream}” 스트림 잘라내기`,
     warning: "아직 읽지 않은 소비자는 이 메시지를 놓칩니다. 남은 메시지의 오프셋은 바뀌지 않습니다.",
     before: "이 위치 이전을 모두 삭제",
+    beyondEnd: (next) => `스트림이 아직 그 위치에 이르지 않았습니다. 다음 오프셋은 ${next}입니다.`,
     lost: (n) => `사라지는 메시지: ${n}.`,
   },
   purge: "저장된 메시지를 모두 삭제합니다. 스트림과 소비자는 유지됩니다.",
@@ -70,8 +71,9 @@ export const replay: typeof en.replay = {
   remaining: (n) => `남은 메시지: ${n}.`,
   stop: "리플레이 중지",
   stopQuestion: (queue) => `“${queue}” 큐의 리플레이를 중지하시겠습니까? 전달하지 않은 메시지는 계속 보관됩니다.`,
+  otherReplay: "그 리플레이는 이미 끝났습니다. 그 뒤에 시작된 리플레이는 중지하지 않았습니다.",
   drop: "보관된 메시지 삭제",
-  dropQuestion: (queue) => `“${queue}” 큐의 보관된 메시지를 삭제하시겠습니까? 삭제한 메시지는 리플레이할 수 없습니다. 대기 중인 메시지는 유지됩니다.`,
+  dropQuestion: (queue, n) => `“${queue}” 큐의 보관된 메시지를 삭제하시겠습니까? 삭제한 메시지는 리플레이할 수 없습니다. 대기 중인 메시지는 유지됩니다. 사라지는 메시지: ${n}.`,
 };
 
 export const keys: typeof en.keys = {

@@ -3,11 +3,12 @@ import { useState } from "preact/hooks";
 import { sampleKeys } from "../../api/keys";
 import type { Queue } from "../../api/queues";
 import { Card } from "../../components/card";
+import { Form } from "../../components/form";
 import { LoadStatus } from "../../components/load-status";
 import { t } from "../../i18n";
 import { count, percent } from "../../i18n/format";
 import { useAccess } from "../../hooks/access";
-import { formValues } from "../../hooks/action";
+import type { Values } from "../../hooks/form";
 import { useLive } from "../../hooks/live";
 import { route, setQuery } from "../../state/router";
 import { KeyName } from "./key-name";
@@ -19,8 +20,8 @@ export function KeySample({ queue }: { queue: Queue }) {
   const isReadable = useAccess([queue]).may("read", queue) && !queue.exclusive && queue.type !== "stream";
   if (!isReadable) return null;
 
-  function take(event: SubmitEvent) {
-    const wanted = formValues(event)["by"]?.trim() ?? "";
+  async function take(values: Values) {
+    const wanted = values["by"]?.trim() ?? "";
     if (wanted === by) setRound(round + 1);
     else setQuery({ sample: wanted });
   }
@@ -28,10 +29,10 @@ export function KeySample({ queue }: { queue: Queue }) {
   return (
     <Card title={texts.title}>
       <p class="hint">{texts.about}</p>
-      <form class="row" onSubmit={take}>
+      <Form name="key-sample" class="row" onSubmit={take}>
         <label>{texts.by} <input key={by} name="by" defaultValue={by || "routing-key"} required autocomplete="off" spellcheck={false} /></label>
-        <button>{texts.take}</button>
-      </form>
+        <button type="submit">{texts.take}</button>
+      </Form>
       {by && <Result key={`${round} ${by}`} queue={queue} by={by} />}
     </Card>
   );

@@ -1,12 +1,15 @@
-/** One page of the messages that match the filters, with their selection. */
-import { useState } from "preact/hooks";
-import { browse, canChange, countMatches, type Filters, type QueueName } from "../../api/messages";
+/** One page of the messages that match the filters, below the tools that select them and turn the pages. */
+import { useRef } from "preact/hooks";
+import { sizeOf } from "../../api/message-changes";
+import { canChange, type Filters, type QueueName } from "../../api/messages";
 import { LoadStatus } from "../../components/load-status";
-import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { MessageActions } from "./message-actions";
+import { MessagePager } from "./message-pager";
+import { useMessagePages } from "./message-pages";
 import { MessageRow } from "./message-row";
+import { useSelectedMessages } from "./message-selection";
 
 interface Props {
   queue: QueueName;
@@ -19,56 +22,42 @@ interface Props {
   onChange: () => void;
 }
 
-/** Every match is selected, also on later pages; `number` is their formatted count. */
-interface All { number: string }
-
 export function MessageList({ queue, isStream, filters, generation, mayMove, mayReschedule, onChange }: Props) {
   const texts = t.value.messages;
-  const [from, setFrom] = useState("");
-  const [selected, setSelected] = useState<ReadonlySet<string> | All>(new Set());
-  const live = useLive((signal) => browse(queue, filters, from, signal), JSON.stringify([from, generation]), null);
-  const messages = live.value?.messages ?? [];
-  const isAll = "number" in selected;
-  const selectedMessages = isAll ? [] : messages.filter((message) => selected.has(message.id));
-  const { state = "" } = filters;
+  const { live, shown, turn } = useMessagePages(queue, filters, generation);
+  const { selection, isAll, counted, error, select, selectAll, clear } = useSelectedMessages(queue, filters, generation);
+  const list = useRef<HTMLDivElement>(null);
+  if (shown === null) return <LoadStatus of={live} />;
+  const { messages, step, unreadable } = shown;
+  const canSelect = !isStream && messages.some(({ state }) => state !== "retained");
 
-  async function selectAll(isChecked: boolean) {
-    setSelected(isChecked ? { number: "…" } : new Set());
-    if (!isChecked) return;
-    const counted = await countMatches(queue, filters).catch(() => ({ count: 0, isAll: false }));
-    const number = counted.isAll ? count(counted.count) : texts.moreThan(count(counted.count));
-    setSelected((now) => ("number" in now ? { number } : now));
-  }
-
-  function select(id: string, isChecked: boolean) {
-    const others = isAll ? [] : [...selected].filter((each) => each !== id);
-    setSelected(new Set(isChecked ? [...others, id] : others));
-  }
-
-  function done() {
-    setSelected(new Set());
-    setFrom("");
-    onChange();
+  function turnAndScroll(to: "next" | number) {
+    turn(to);
+    if (list.current !== null && list.current.getBoundingClientRect().top < 0) list.current.scrollIntoView();
   }
 
   return (
-    <>
-      <LoadStatus of={live} />
-      {!isStream && messages.some(canChange) && (
-        <label class="check">
-          <input type="checkbox" checked={isAll} onChange={(event) => selectAll(event.currentTarget.checked)} />
-          {texts.selectAll}
-        </label>
-      )}
-      <MessageActions
-        queue={queue}
-        selection={isAll ? { filters } : { ids: selectedMessages.map((message) => message.id) }}
-        number={isAll ? selected.number : selectedMessages.length > 0 ? count(selectedMessages.length) : ""}
-        canMove={mayMove && (isAll ? state !== "delayed" : selectedMessages.some((message) => message.state === "ready"))}
-        canReschedule={mayReschedule && (!isAll || state !== "")}
-        onDone={done}
-      />
-      {live.value !== null && messages.length === 0 && <p class="hint">{texts.none}</p>}
+    <div ref={list}>
+      {live.error !== null && <LoadStatus of={live} />}
+      <div class="message-tools">
+        <div class="row">
+          {canSelect && (
+            <label class="check">
+              <input type="checkbox" checked={isAll} onChange={() => (isAll ? clear() : selectAll(shown.until))} />
+              {texts.selectAll}
+            </label>
+          )}
+          <MessagePager shown={shown} onTurn={turnAndScroll} />
+        </div>
+        <p role="status">{counted !== null && texts.counting(count(counted))}</p>
+        <p role="status">{step !== null && live.error === null && texts.searching(count(step), count(messages.length))}</p>
+        <p role="alert" class="error">{error}</p>
+        {sizeOf(selection) > 0 && (
+          <MessageActions queue={queue} selection={selection} mayMove={mayMove} mayReschedule={mayReschedule} onDone={() => { clear(); onChange(); }} />
+        )}
+      </div>
+      {unreadable > 0 && <p class="error">{texts.unreadable(count(unreadable))}</p>}
+      {step === null && messages.length === 0 && <p class="hint">{shown.earlier.length > 0 ? texts.noMore : texts.none}</p>}
       <ul class="plain messages">
         {messages.map((message) => (
           <MessageRow
@@ -76,13 +65,11 @@ export function MessageList({ queue, isStream, filters, generation, mayMove, may
             queue={queue}
             isStream={isStream}
             message={message}
-            isSelected={canChange(message) && (isAll || selected.has(message.id))}
-            onSelect={isAll ? null : select}
+            isSelected={"ids" in selection ? selection.ids.has(message.id) : canChange(message)}
+            onSelect={select}
           />
         ))}
       </ul>
-      {from !== "" && <button type="button" onClick={() => setFrom("")}>{texts.first}</button>}
-      {live.value?.next != null && <button type="button" onClick={() => setFrom(live.value?.next ?? "")}>{texts.more}</button>}
-    </>
+    </div>
   );
 }

@@ -5,7 +5,7 @@ import { Download } from "../../components/download";
 import { MessageMarks } from "../../components/message-marks";
 import { MessageValues } from "../../components/message-values";
 import { t } from "../../i18n";
-import { size, timestamp } from "../../i18n/format";
+import { count, size, timestamp } from "../../i18n/format";
 import { linkTo } from "../../state/router";
 import { formatPayload, idOf, propertiesOf } from "../../components/payload";
 
@@ -14,7 +14,7 @@ interface Props {
   isStream: boolean;
   message: Message;
   isSelected: boolean;
-  /** null: all are selected. */
+  /** null: single messages cannot be selected now. */
   onSelect: ((id: string, isSelected: boolean) => void) | null;
 }
 
@@ -36,7 +36,7 @@ export function MessageRow({ queue, isStream, message, isSelected, onSelect }: P
           type="checkbox"
           aria-label={texts.select(preview)}
           checked={isSelected}
-          disabled={onSelect === null || !canChange(message)}
+          disabled={onSelect === null || !(isSelected || canChange(message))}
           onChange={(event) => onSelect?.(message.id, event.currentTarget.checked)}
         />
       )}
@@ -70,6 +70,7 @@ function describe(message: Message, isStream: boolean): string {
   const state = texts.states[message.state];
   const parts = [
     holder?.consumer_tag === undefined ? state : `${state}: ${holder.consumer_tag}`,
+    message.position !== undefined && texts.position(count(message.position)),
     due !== undefined && texts.due(timestamp(due)),
     since != null && texts.delivered(timestamp(since)),
     texts.came(came),

@@ -45,8 +45,9 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
         <p class="hint">{mayBrowse ? hint : queue.exclusive ? texts.exclusive : texts.needsRead}</p>
         {mayBrowse && (
           <>
-            <div class="row">
+            <div class="row message-filters">
               <Search name="text" label={texts.text} isFirst />
+              <Search name="known_as" label={texts.knownAs} />
               <Search name="header" label={texts.header} />
               <Search name="routing_key" label={texts.key} />
               <FilterSelect

@@ -1,10 +1,11 @@
-/** Asks for the period to replay, and counts its messages. */
+/** Asks for the period to replay, and counts its messages. Only those are replayed. */
 import { useState } from "preact/hooks";
 import type { Queue } from "../../api/queues";
-import { replay } from "../../api/replay";
+import { countRetained, replay } from "../../api/replay";
 import { CountPreview } from "../../components/count-preview";
 import { FormDialog } from "../../components/form-dialog";
 import { TimeField } from "../../components/time-field";
+import { useCounted } from "../../hooks/counted";
 import { t } from "../../i18n";
 import { duration } from "../../i18n/format";
 
@@ -15,8 +16,9 @@ export function ReplayDialog({ queue, onDone, onClose }: { queue: Queue; onDone:
   const [since, setSince] = useState<number>();
   const [until, setUntil] = useState<number>();
   const [nonce] = useState(Math.random);
-  const period = since === undefined ? null : { since_ms: since, ...(until !== undefined && { until_ms: until }) };
-  const id = `${nonce} ${since} ${until}`;
+  const wanted = since === undefined ? null : { since_ms: since, ...(until !== undefined && { until_ms: until }) };
+  const counted = useCounted(wanted, (period, signal) => countRetained(queue, period, signal));
+  const plan = counted.value;
 
   function chooseLast(ageMs: number) {
     setSince(Math.floor((Date.now() - ageMs) / 1000) * 1000);
@@ -25,10 +27,11 @@ export function ReplayDialog({ queue, onDone, onClose }: { queue: Queue; onDone:
 
   return (
     <FormDialog
+      name="replay"
       title={texts.question(queue.name)}
       about={texts.warning}
       action={texts.start}
-      onSubmit={period && (() => replay(queue, { ...period, id }).then(onDone))}
+      onSubmit={plan?.count ? () => replay(queue, plan.period, `${nonce} ${JSON.stringify(plan.period)}`).then(onDone) : null}
       onClose={onClose}
     >
       <div class="chips">
@@ -38,7 +41,7 @@ export function ReplayDialog({ queue, onDone, onClose }: { queue: Queue; onDone:
         <TimeField label={texts.since} value={since} onChange={setSince} />
         <TimeField label={texts.until} value={until} onChange={setUntil} />
       </div>
-      {period && <CountPreview key={id} load={() => replay(queue, { ...period, dry_run: true })} text={texts.count} />}
+      {wanted && <CountPreview of={counted} text={texts.count} />}
     </FormDialog>
   );
 }

@@ -1,5 +1,5 @@
 /** What has become of the messages with an id: where they wait, their timeline, and what the nodes cannot know. */
-import { loadTrace, traceableId } from "../../api/trace";
+import { isLost, loadTrace, traceableId, type Trace } from "../../api/trace";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
 import { NodeLink } from "../../components/node-link";
@@ -11,20 +11,20 @@ import { linkTo } from "../../state/router";
 import { escapeUnprintable } from "../../components/payload";
 import { Place } from "./place";
 
-const TONES = { waiting: "fine", seen: "fine", left: "bad", not_recorded: "warn" };
+const TONES = { waiting: "fine", seen: "fine", lost: "bad", dead_lettered: "warn", dropped: "", not_recorded: "warn" };
 
 export function Answer({ id }: { id: string }) {
   const texts = t.value.trace;
   const live = useLive((signal) => loadTrace(id, signal), "", null);
   if (live.value === null) return <LoadStatus of={live} />;
-  const { verdict, summary, waiting, events, caveats } = live.value;
-  const isHarmless = verdict === "left" && !events.some(({ is_loss }) => is_loss);
+  const { summary, waiting, events, caveats } = live.value;
+  const fate = fateOf(live.value);
   // Many messages can share a correlation id or a trace id.
   const otherId = (of: Parameters<typeof traceableId>[0]) => (traceableId(of) === id ? "" : escapeUnprintable(traceableId(of) ?? ""));
   return (
     <>
       <div class="card verdict">
-        <span class={`badge ${isHarmless ? "" : TONES[verdict]}`}>{isHarmless ? texts.dropped : texts.verdicts[verdict]}</span>
+        <span class={`badge ${TONES[fate]}`}>{texts.fates[fate]}</span>
         <p role="status">{escapeUnprintable(summary)}</p>
         <button type="button" onClick={live.reload}>{t.value.messages.reload}</button>
       </div>
@@ -51,7 +51,7 @@ export function Answer({ id }: { id: string }) {
         <Card title={texts.timeline}>
           <ol class="plain timeline">
             {events.map((each, index) => (
-              <li key={index} class={each.is_loss ? "is-loss" : ""}>
+              <li key={index} class={isLost(each) ? "is-loss" : ""}>
                 <time title={dateTime(each.at_ms)}>{timeOfDay(each.at_ms)}</time>
                 <span><Place of={each} /></span>
                 <span class="what">{escapeUnprintable(each.text)} <code>{otherId(each)}</code></span>
@@ -68,4 +68,11 @@ export function Answer({ id }: { id: string }) {
       )}
     </>
   );
+}
+
+/** The node's verdict "left" covers three fates. Of several messages with one id, the worst counts. */
+function fateOf({ verdict, events }: Trace): keyof typeof TONES {
+  if (verdict !== "left") return verdict;
+  if (events.some(isLost)) return "lost";
+  return events.some(({ details }) => details.dead_lettered) ? "dead_lettered" : "dropped";
 }

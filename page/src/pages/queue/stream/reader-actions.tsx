@@ -15,9 +15,10 @@ export function ReaderActions({ queue, reader: { name, offset }, onChange }: { q
   return (
     <>
       <button type="button" onClick={() => { setPlace(null); setOpen(true); }}>{seek.name}</button>
-      <ConfirmButton action={forget.name} question={forget.question(name)} onConfirm={() => deleteOffset(queue, name).then(onChange)} />
+      <ConfirmButton name="delete-offset" action={forget.name} question={forget.question(name)} onConfirm={() => deleteOffset(queue, name).then(onChange)} />
       {isOpen && (
         <FormDialog
+          name="set-offset"
           title={seek.title(name)}
           about={seek.about(count(offset))}
           action={seek.name}
