@@ -22,6 +22,7 @@ from node.links.instance import Instance, LinkEnvironment, Report
 from node.links.interfaces import Dialer, State, Status, StopReason
 from node.links.leftovers import Leftovers, needs_cleanup
 from node.links.permissions import has_unchecked_creator
+from node.links.uri import Uri
 from node.session.flow_control.charges import LINK, LINK_MESSAGES
 from node.session.pending_requests import Script, Task
 
@@ -345,18 +346,21 @@ def link_row(
         "exactly_once": status.is_exactly_once,
         "is_drain": spec is not None and spec.is_drain,
         "buffers": _buffers(desired),
+        "source_queue": None if spec is None or spec.source_queue is None else _place(*spec.source_queue),
         "details": {} if spec is None else dict(spec.details),
     }
 
 
 def _buffers(desired: DesiredLink) -> list[Row]:
-    """What a deletion would delete. Only a buffer in this cluster has a `vhost`."""
+    """What a deletion would delete."""
     if desired.spec is None or desired.record is None or not desired.record.has_run:
         return []
-    return [
-        {"uri": str(uri), "vhost": (uri.vhost or "/") if uri.is_local else None, "queue": queue}
-        for uri, queue, _ in desired.spec.buffers
-    ]
+    return [_place(uri, queue) for uri, queue, _ in desired.spec.buffers]
+
+
+def _place(uri: Uri, queue: str) -> Row:
+    """Only a queue in this cluster has a `vhost`."""
+    return {"uri": str(uri), "vhost": (uri.vhost or "/") if uri.is_local else None, "queue": queue}
 
 
 def _why_paused(desired: DesiredLink) -> str:

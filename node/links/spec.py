@@ -95,6 +95,7 @@ class LinkSpec:
         shard: whose leader owns it; 0: the key decides.
         authors: who else has chosen what it reads, each with a vhost to which it needs access for that.
         is_drain: it empties the buffer of a former source, and then ends by itself. See notes.py.
+        source_queue: the broker and the name of the queue that it empties, if that is not one of its `buffers`.
     """
 
     type: str
@@ -111,6 +112,7 @@ class LinkSpec:
     authors: tuple[tuple[AuthorRecord, str], ...] = ()
     buffers: tuple[Buffer, ...] = field(default=(), compare=False, repr=False)
     is_drain: bool = False
+    source_queue: tuple[Uri, str] | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(slots=True, frozen=True)

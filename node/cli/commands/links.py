@@ -1,12 +1,11 @@
 """`warren links`: list, show, pause, resume, restart and delete shovels, upstreams and MQTT bridges."""
 
 import argparse
-from contextlib import suppress
 
 from node.cli.api_client import ApiClient, fill_path
 from node.cli.arguments import CommandHandler, Commands, add_command, add_group, add_json, add_name_completer
 from node.cli.commands.new_links import COMPONENT_BY_KIND, add_create_commands, fetch_link_names
-from node.cli.http_client import NotFound, RequestError
+from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
 from node.cli.output import Item, format_count, print_line, print_note, show_item, show_json, show_list
 from node.management.alarms.links import is_stalled
@@ -134,18 +133,18 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
         if not links:
             raise RequestError(f"the {subject} has no former source: see warren links")
         subject, path = f"former sources of {subject}", ["links", vhost, component, name, "former-sources"]
-    backlog = _describe_backlog(api, links)
+    backlog = _describe_backlog(links)
     if backlog and not options.force:
         raise RequestError(f"the {subject} would be deleted with {backlog}: let them arrive, or add --force")
     api.change("DELETE", *path)
     print_line(f"{subject} deleted, with {backlog}" if backlog else f"{subject} deleted")
 
 
-def _describe_backlog(api: ApiClient, links: list[Item]) -> str:
+def _describe_backlog(links: list[Item]) -> str:
     """What waits in the buffers of these links, or "". Only a link that runs knows that of another broker."""
     count, uncounted = 0, list[str]()
     for link in links:
-        counts = [(each["uri"], _count_in_buffer(api, each)) for each in link.get("buffers", ())]
+        counts = [(each["uri"], each.get("messages")) for each in link.get("buffers", ())]
         known = sum(each for _, each in counts if each is not None)
         elsewhere = [uri for uri, each in counts if each is None]
         count += max(known, link["lag"]) if elsewhere else known
@@ -155,20 +154,6 @@ def _describe_backlog(api: ApiClient, links: list[Item]) -> str:
     if uncounted:
         parts.append(f"an unknown number of messages at {', '.join(dict.fromkeys(uncounted))}")
     return " and ".join(parts)
-
-
-def _count_in_buffer(api: ApiClient, buffer: Item) -> int | None:
-    """None: it is at another broker, the user may not see it, or it is a stream, which keeps what has been read."""
-    if buffer["vhost"] is None:
-        return None
-    with suppress(RequestError):
-        try:
-            queue = api.get("queues", buffer["vhost"], buffer["queue"])
-        except NotFound:
-            return 0
-        if "messages" in queue and queue["type"] != "stream":
-            return int(queue["messages"] + queue.get("messages_delayed", 0) + queue.get("messages_dlx", 0))
-    return None
 
 
 def _find_vhost_and_kind(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:

@@ -77,6 +77,7 @@ def _spec(shovel: Shovel, tap: Tap | None) -> LinkSpec:
         build=partial(_build, shovel, tap),
         details={key.replace("-", "_"): value for key, value in (_ends(settings) | protocols).items()},
         buffers=tuple(buffers),
+        source_queue=(source.uris[0], _source_queue(source, None)) if tap is None else None,
     )
 
 

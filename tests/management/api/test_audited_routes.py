@@ -93,7 +93,7 @@ STEPS: tuple[tuple[str, Any, str], ...] = (
 
 WITHOUT_A_STEP = {
     "it changes nothing": (
-        *("POST auth/hash_password", "POST dry-run/queues/v/q/loads"),
+        *("POST auth/hash_password", "POST dry-run/queues/v/q/loads", "PUT dry-run/parameters/shovel/v/s"),
         *("PUT dry-run/policies/v/p", "DELETE dry-run/policies/v/p", "PATCH dry-run/queues/v/q"),
         *[f"POST dry-run/queues/v/q/messages/{each}" for each in ("delete", "move", "redrive", "reschedule")],
         *("PUT dry-run/queues/v/q", "PUT dry-run/exchanges/v/x"),

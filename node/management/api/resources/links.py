@@ -9,6 +9,7 @@ from node.links.kinds import KINDS
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
+from node.management.api.resources.link_backlogs import with_backlogs
 from node.management.api.responses.pagination import Listing, searchable_columns
 from node.management.links import LinkChanges, cluster_links
 
@@ -20,9 +21,8 @@ class Links(Resource, path="links"):
         """List them, with state, lag and last error. It needs the tag `monitoring` or `policymaker`."""
         if not request.has_tag(Tag.POLICYMAKER):
             request.require_tag(Tag.MONITORING)
-        return Listing(
-            await link_rows(request), names=searchable_columns("parameter", "node", "source", "destination")
-        )
+        rows = await with_backlogs(request, await link_rows(request))
+        return Listing(rows, names=searchable_columns("parameter", "node", "source", "destination"))
 
 
 class LinksOfVhost(Links, path="links/{vhost}"):

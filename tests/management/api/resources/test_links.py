@@ -141,3 +141,47 @@ def test_the_limit_of_parameters(api, monkeypatch):
     monkeypatch.setattr(links, "LINK_PARAMETERS_MAX", 1)
     assert [api("PUT", PARAMETER + name, {"value": LOCAL}).status for name in "aba"] == [201, 400, 204]
     assert len(api("GET", "parameters").json) == 1
+
+
+def test_a_paused_shovel_has_the_lag_of_a_source_that_the_caller_may_see(api):
+    api("PUT", "permissions/other/guest", {"configure": ".*", "write": ".*", "read": ".*"})
+    for vhost in ("%2F", "other"):
+        api("PUT", f"queues/{vhost}/in", {"durable": True})
+    api.connect().publish("in", b"1", b"2", b"3")
+    for name, uri in (("here", "amqp://"), ("other", "amqp:///other"), ("remote", "amqp://far")):
+        api("PUT", f"parameters/shovel/%2F/{name}", {"value": value_of(src_uri=uri)})
+        api("PUT", f"links/%2F/shovel/{name}/pause")
+
+    def lags(user):
+        return {row["name"]: (row["backlog"], row["lag"]) for row in api("GET", "links", user=user).json}
+
+    assert lags("guest") == {"here": (3, 3), "other": (0, 0), "remote": (None, 0)}
+    assert lags("pia") == {"here": (3, 3), "other": (None, 0), "remote": (None, 0)}
+
+
+@pytest.mark.parametrize(
+    ("source", "warning"),
+    [
+        ({"src-queue": "in"}, None),
+        ({"src-queue": "inn"}, "would create it"),
+        ({"src-protocol": "amqp10", "src-address": "/queues/inn"}, "would create it"),
+        ({"src-queue": "inn", "src-uri": "amqp://far"}, None),
+        ({"src-exchange": "none"}, "would move nothing"),
+        ({"src-exchange": "amq.topic"}, "give a binding key"),
+        ({"src-exchange": "amq.topic", "src-exchange-key": "#"}, None),
+        ({"src-exchange": "amq.fanout"}, None),
+        ({"src-exchange": "x", "src-uri": "amqp://far"}, "give a binding key"),
+    ],
+)
+def test_a_dry_run_finds_the_likely_mistakes_of_a_shovel(api, source, warning):
+    for name in ("in", "out"):
+        api("PUT", f"queues/%2F/{name}", {"durable": True})
+    value = {"src-uri": "amqp://", "dest-uri": "amqp://", "dest-queue": "out"} | source
+    warnings = api("PUT", f"dry-run/{PARAMETER}", {"value": value}).json["warnings"]
+    assert [warning in each["reason"] for each in warnings] == ([] if warning is None else [True])
+    assert states(api) == []
+
+
+def test_a_dry_run_of_a_shovel_names_the_invalid_field(api):
+    answer = api("PUT", f"dry-run/{PARAMETER}", {"value": value_of(dest_uri="nonsense")})
+    assert (answer.status, list(answer.json["fields"])) == (400, ["dest-uri"])
