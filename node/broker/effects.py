@@ -48,7 +48,8 @@ class Overflowed(NamedTuple):
     Args:
         ranges: first and last number of the rejected messages within the command, from 0, ascending. Empty: the
             rejected messages belong to earlier commands that asked for no reply.
-        refusals: one queue for each of these messages, ascending (`Behaviour.RELEASE_1_1`).
+        refusals: one queue for each of these messages, ascending (`Behaviour.RELEASE_1_1`). If the command has a
+            single message, all queues that have rejected it (`Behaviour.RELEASE_1_3`).
     """
 
     ranges: tuple[tuple[int, int], ...]

@@ -46,7 +46,8 @@ class Behaviour(IntEnum):
     A resend has the same id and content, ids last five minutes, and a unique id is free at its delivery. Dead letters
     wait for their target. A poison message lets others pass. Timers that wait for a client stand still in an outage.
     Sessions have no default cap and can be evicted, and a will replaces no newer retained message. The metadata notes
-    the routes that their authors could not have made into a topic exchange.
+    the routes that their authors could not have made into a topic exchange. The reply to a single message names every
+    queue that has rejected it.
     """
 
 
@@ -137,6 +138,7 @@ class Capability:
     LINKED_DEAD_LETTERS = Behaviour.RELEASE_1_3  # a dead letter stays one when a link brings it
     TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
+    ALL_REFUSALS = Behaviour.RELEASE_1_3  # the reply to a single message names each queue that is full
     MIGRATION_RELAYS = Behaviour.RELEASE_1_3  # a shovel can hand its messages to subscribers alone
 
     # `cluster` lies below this module, so it dates and describes its own capabilities.

@@ -22,7 +22,7 @@ class ReadTap(Query, about="tap"):
     `copies` and `body_bytes` are the `TapRoom` until the next read. With `is_last` the tap ends.
 
     The first row has the name of the node, and either `refused` with a reason, or `skipped` and `is_new`. Each further
-    row is a `Copy` as a list: time, routing key, content header and body in base64, size of the body.
+    row is a `Copy` as a list: time, routing key, content header and body in base64, size of the body, is routed.
     """
 
     user: str
@@ -46,9 +46,9 @@ def answer_tap(name: str, actions: NodeActions, query: ReadTap) -> Iterator[Any]
         yield {"node": name, "refused": error.text}
         return
     yield {"node": name, "skipped": skipped, "is_new": is_new}
-    for at_ms, record, body_bytes in copies:
+    for at_ms, record, body_bytes, is_routed in copies:
         header, body = b64encode(record.header).decode(), b64encode(record.body).decode()
-        yield [at_ms, record.routing_key, header, body, body_bytes]
+        yield [at_ms, record.routing_key, header, body, body_bytes, is_routed]
 
 
 def _matches_topic(topic_filter: str, routing_key: str, topic: str) -> bool:

@@ -146,7 +146,6 @@ class SessionContext:
         self.closes = ClosePacer(self.faults)
         self.timers = Timers(node, self.closes)
         self.tickets = LoginTickets(node)
-        self.taps = Taps(node, self.timers)
         self.readers = Readers()
         self.tracer = Tracer(node)
         self.publish_tracer = PublishTracer(node, self.tracer)
@@ -195,6 +194,7 @@ class SessionContext:
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
+        self.taps = Taps(node, self.timers, self.router)
         self.events = EventPublisher(self._bounded_sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
         self.firehose = Firehose(self._bounded_sender(TRACE_EXCHANGE), self.requests)
 

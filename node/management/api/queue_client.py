@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from node.broker.argument_tables import check_size_and_depth
+from node.broker.effects import Refusal
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import BindingRecord
@@ -34,6 +35,7 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 from node.session.publishing import loading
 from node.session.publishing.loading import LoadNumbering
+from node.session.publishing.publisher import ExplainingPublisher
 from node.session.topology import declare
 
 METHOD_OVERHEAD_BYTES: Final = 7
@@ -55,6 +57,14 @@ class FetchedMessage(NamedTuple):
     @property
     def size_bytes(self) -> int:
         return len(self.record.header) + len(self.record.body)
+
+
+class Published(NamedTuple):
+    """`full_queues` has the uids of those that have rejected the message. It is empty if the cause is unknown."""
+
+    is_routed: bool
+    is_accepted: bool
+    full_queues: Sequence[int]
 
 
 class QueueClient(InternalClient):
@@ -106,11 +116,8 @@ class QueueClient(InternalClient):
 
     async def publish(
         self, exchange: str, routing_key: str, properties: BasicProperties, body: bytes
-    ) -> tuple[bool, bool]:
-        """Returns whether it was routed, and whether no queue has refused it.
-
-        Raises ValueError if a name or a property does not fit its field, or the properties do not fit a frame.
-        """
+    ) -> Published:
+        """Raises ValueError if a name or a property does not fit its field, or the properties do not fit a frame."""
         header = encode_header(len(body), properties)
         if len(header) > self._frame_max:
             raise ValueError(f"the properties have {len(header)} bytes, and a frame has {self._frame_max}")
@@ -118,9 +125,9 @@ class QueueClient(InternalClient):
         message = Assembly(args, AssemblyBudget(self._body_bytes_max))
         message.add_header(header)
         message.add_body(body)
-        self._core.is_routed = True
+        self._core.is_routed, self._core.full_queues = True, ()
         is_accepted = await self.ask(Publish(self._core, [message.run()], 1))
-        return self._core.is_routed, is_accepted
+        return Published(self._core.is_routed, is_accepted, self._core.full_queues)
 
     async def load(self, queue: str, sequence: int, first: int, messages: Sequence[DumpedMessage]) -> int:
         """Store messages with the numbers from `first` on. Returns how many of the first the queue has taken."""
@@ -193,6 +200,7 @@ class _Connection(InProcessConnection):
     number = 1
     session: Any = None
     is_routed = True
+    full_queues: Sequence[int] = ()
     confirmed_count: int | None = None
     """Of a load. None: a confirm answers the only message."""
 
@@ -203,7 +211,7 @@ class _Connection(InProcessConnection):
             self.confirmed_count += sum([last - first + 1 for first, last in ranges])
 
 
-class _Channel(ClientChannel):
+class _Channel(ClientChannel, ExplainingPublisher):
     wire: _Connection
 
     def start(self, call: _Call) -> None:
@@ -218,6 +226,13 @@ class _Channel(ClientChannel):
 
     def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - the caller has the message
         self.wire.is_routed = False
+
+    def note_refusals(self, refusals: Sequence[Refusal]) -> None:
+        if all(uid and is_full for _, _, uid, is_full in refusals):
+            self.wire.full_queues = sorted({uid for _, _, uid, _ in refusals})
+
+    def refused_by(self, ranges: list[tuple[int, int]], uid: int, *, is_full: bool) -> None:  # noqa: ARG002 - noted
+        self.confirm(ranges, ok=False)
 
 
 class _Session(SessionWithChannels[_Channel, Login]):

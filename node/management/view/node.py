@@ -52,6 +52,7 @@ class NodeView:
         self.has_version: Final = core.has_version
         self.placement_of: Final = core.placement_of
         self.random_bytes: Final = core.random_bytes
+        self.receivers: Final = self._context.router.receivers
         self.is_in_cutover: Final = self._context.moves.is_moving
         self.best_move_target: Final = core.loops.moves.policy.choose_target
         self.why_no_moves: Final = core.loops.moves.policy.explain

@@ -124,7 +124,7 @@ class TargetRetries(DeadLetterForwarder):
     def _leave_out_blocked_targets(self, batch: DeadLetterBatch) -> bool:
         return True
 
-    def _show_to_taps(self, record: QueueRecord, packed: bytes) -> None:
+    def _show_to_taps(self, record: QueueRecord, packed: bytes, route: RoutePlan) -> None:
         """They have seen it when it was routed."""
 
     def _conclude(self, batch: DeadLetterBatch, answer: Answer) -> Outcome:

@@ -343,7 +343,7 @@ class DeadLetterForwarder:
                 batch.note(number, number, fate)
             number += 1
             if self._context.taps.open and not dead_letter.target:
-                self._show_to_taps(record, packed)
+                self._show_to_taps(record, packed, route)
         self._submit(batch, low)
         return number == first + count
 
@@ -375,8 +375,8 @@ class DeadLetterForwarder:
                 return _UNTIL_ROUTED
         return prepared.drop_reason if number <= self._synced_through_seq else None
 
-    def _show_to_taps(self, record: QueueRecord, packed: bytes) -> None:
-        self._context.taps.observe_records(record.vhost, [(1, packed)])
+    def _show_to_taps(self, record: QueueRecord, packed: bytes, route: RoutePlan) -> None:
+        self._context.taps.observe_records(record.vhost, [(1, packed)], is_routed=bool(route.groups))
 
     def _is_within_rate(self, batch: DeadLetterBatch, packed: bytes) -> bool:
         return not self._context.throttles.copies.active or self._sender.admit(batch.plan, len(packed))

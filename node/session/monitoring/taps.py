@@ -11,10 +11,14 @@ from functools import partial
 from itertools import islice
 from typing import Final, NamedTuple
 
+from node.broker.exchanges.routable import DecodedMessage
+from node.broker.queues.death_headers import routing_keys_in
 from node.errors import ResourceError
+from node.limits import COPY_KEYS_MAX
 from node.message.records import Record, destination_of, read_truncated
 from node.session.clients.timers import Timer, Timers
 from node.session.interfaces import NodeInterface
+from node.session.publishing.router import Router
 
 TAPS_MAX: Final = 16
 TAPS_PER_USER_MAX: Final = 8
@@ -48,6 +52,8 @@ class Copy(NamedTuple):
     at_ms: int
     record: Record
     body_bytes: int
+    is_routed: bool | None = None
+    """Whether a queue or a subscriber has matched. None: a node of an earlier release does not tell."""
 
 
 class Target(NamedTuple):
@@ -85,12 +91,12 @@ class _Tap(Timer):
         self.free_bytes = self.size_bytes = size_bytes
         self.skipped = 0
 
-    def add(self, at_ms: int, count: int, read: MessageReader) -> None:
+    def add(self, at_ms: int, count: int, read: MessageReader, is_routed: Callable[[Record], bool]) -> None:
         self.skipped += count
         if len(self.copies) == self.room.copies or self.free_bytes <= 0:
             return
         for record, body_bytes in islice(read(self.room.body_bytes), self.room.copies - len(self.copies)):
-            self.copies.append(Copy(at_ms, record, body_bytes))
+            self.copies.append(Copy(at_ms, record, body_bytes, is_routed(record)))
             self.skipped -= 1
             self.free_bytes -= COPY_OVERHEAD_BYTES + len(record.header) + len(record.body)
             if self.free_bytes <= 0:
@@ -104,10 +110,11 @@ class Taps:
         open: by user and id. Publishers call the methods `observe...` only if there are any.
     """
 
-    __slots__ = ("_ended", "_node", "_timers", "open")
+    __slots__ = ("_ended", "_node", "_router", "_timers", "open")
 
-    def __init__(self, node: NodeInterface, timers: Timers) -> None:
+    def __init__(self, node: NodeInterface, timers: Timers, router: Router) -> None:
         self._node = node
+        self._router = router
         self._timers = timers
         self._ended = deque[tuple[tuple[str, str], int]](maxlen=TAPS_MAX)  # key and time
         self.open: dict[tuple[str, str], _Tap] = {}
@@ -145,10 +152,19 @@ class Taps:
         if len(self.open) >= TAPS_MAX:
             raise ResourceError(f"all users together may have {TAPS_MAX} live views: {advice}")
 
-    def observe_records(self, vhost: str, runs: Iterable[tuple[int, bytes]]) -> None:
+    def observe_records(
+        self, vhost: str, runs: Iterable[tuple[int, bytes]], *, is_routed: bool | None = None
+    ) -> None:
         """Each run is a number of records that have one exchange and routing key."""
         for count, packed in runs:
-            self.observe(vhost, destination_of(packed), "", count, partial(_read_records, packed, count))
+            self.observe(
+                vhost,
+                destination_of(packed),
+                "",
+                count,
+                partial(_read_records, packed, count),
+                is_routed=is_routed,
+            )
 
     def observe(
         self,
@@ -157,13 +173,32 @@ class Taps:
         topic: str,
         count: int,
         read: MessageReader,
+        *,
+        is_routed: bool | None = None,
     ) -> None:
-        """`destination` is an exchange and a routing key. `read` is called only for a tap that has room."""
+        """`destination` is an exchange and a routing key. `read` is called only for a tap that has room.
+
+        Unless the caller says whether the messages are routed, the router is asked for those that are copied.
+        """
         exchange, routing_key = destination
+
+        def has_route(record: Record) -> bool:
+            return self._has_receivers(vhost, record, topic) if is_routed is None else is_routed
+
         for tap in self.open.values():
             target = tap.target
             if target.exchange == exchange and target.vhost == vhost and target.matches(routing_key, topic):
-                tap.add(self._node.cluster_ms(), count, read)
+                tap.add(self._node.cluster_ms(), count, read, has_route)
+
+    def _has_receivers(self, vhost: str, record: Record, topic: str) -> bool:
+        properties = record.properties
+        keys = [record.routing_key]
+        for name in ("CC", "BCC"):
+            if isinstance(copied := (properties.headers or {}).get(name), list):
+                keys += routing_keys_in(copied[:COPY_KEYS_MAX])
+        # A fixed draw: watching must not use up the node's random numbers.
+        message = DecodedMessage(properties, bytes)
+        return not self._router.receivers(vhost, record.exchange, keys, message, topic).is_empty
 
 
 def _read_records(packed: bytes, count: int, body_bytes_max: int) -> Iterator[TruncatedMessage]:

@@ -1,9 +1,11 @@
 """What the message path needs to know of a publisher. An AMQP channel is one; other protocols can add theirs."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from typing import Protocol
 
 from cluster.token_bucket import TokenBucket
+from node.broker.effects import Refusal
 from node.session.clients.client import ClientSession
 from node.session.monitoring.counters import Traffic
 from node.session.publishing.bundle import Bundle
@@ -68,3 +70,6 @@ class ExplainingPublisher(ABC):
     @abstractmethod
     def refused_by(self, ranges: list[tuple[int, int]], uid: int, *, is_full: bool) -> None:
         """In place of a `confirm` that is not `ok`. A queue that is not full has moved away. Uid 0: it is unknown."""
+
+    def note_refusals(self, refusals: Sequence[Refusal]) -> None:  # noqa: B027 - most need only one queue
+        """All that the groups have reported of a bundle. `refused_by` follows, with one queue for each message."""

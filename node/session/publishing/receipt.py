@@ -231,6 +231,7 @@ class RefusableReceipt(Receipt):
         super()._finish()
 
     def _report_refusing_queues(self, publisher: ExplainingPublisher) -> None:
+        publisher.note_refusals(self._refusals)
         by_queue: dict[tuple[int, bool], list[tuple[int, int]]] = {}
         for first, last, uid, is_full in disjoint_refusals(self._refusals):
             by_queue.setdefault((uid, is_full), []).append((first, last))

@@ -9,7 +9,7 @@ Permissions are the caller's to check.
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from itertools import filterfalse
-from typing import Final
+from typing import Final, NamedTuple
 
 from node.broker.exchanges.routable import DecodedMessage, RoutableMessage
 from node.broker.metadata.records import QueueRecord
@@ -47,6 +47,25 @@ ATTEMPTS_PER_STEP_DOUBLING: Final = 8
 """After so many attempts in a row the steps grow: changes of the metadata may keep undoing them."""
 SURPLUS_QUEUES_DIVISOR: Final = 8
 """A plan succeeds another if that has at most one queue too many in so many."""
+_NO_SUBSCRIBERS: Final = frozenset[int]()
+
+
+class Receivers(NamedTuple):
+    """Who gets a message.
+
+    Args:
+        queues: those to which bindings lead it.
+        subscribers: the uids of the queues whose topic filters match it.
+        inboxes: of the nodes whose clean sessions want it.
+    """
+
+    queues: Sequence[QueueRecord]
+    subscribers: frozenset[int]
+    inboxes: Sequence[Inbox]
+
+    @property
+    def is_empty(self) -> bool:
+        return not (self.queues or self.subscribers or self.inboxes)
 
 
 class WidePlanCache:
@@ -209,9 +228,43 @@ class Router:
         Raises:
             NoPlanYet: nothing has happened.
         """
-        vhost, topology, topics = plans.vhost, self.node.metadata.topology, self.topics
-        queues: Sequence[QueueRecord]
-        inboxes: Sequence[Inbox] = ()
+        queues, uids, inboxes = self._match(
+            plans.vhost, exchange, routing_keys, message, topic, sender, is_local, is_current
+        )
+        if uids:
+            if queues:
+                uids = uids.union([queue.uid for queue in queues])
+            if len(uids) >= WIDE_PLAN_QUEUES_MIN and accepts is None:
+                return self._wide_plan(plans, uids, inboxes)
+            queues = list(filter(None, map(self.node.metadata.topology.queue_by_uid, sorted(uids))))
+        if not (queues or inboxes):
+            return NOWHERE
+        return self.plan_to(plans, queues if accepts is None else list(filter(accepts, queues)), inboxes)
+
+    def receivers(
+        self,
+        vhost: str,
+        exchange: str,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        topic: str = "",
+    ) -> Receivers:
+        """Whom `plan` would give a message, by the metadata here. It prepares no queue, and waits for none."""
+        return Receivers(*self._match(vhost, exchange, routing_keys, message, topic))
+
+    def _match(  # noqa: PLR0917 - the hot path: no object, no keywords
+        self,
+        vhost: str,
+        exchange: str,
+        routing_keys: Sequence[str],
+        message: RoutableMessage,
+        topic: str,
+        sender: int = 0,
+        is_local: bool = True,
+        is_current: bool = True,
+    ) -> tuple[Sequence[QueueRecord], frozenset[int], Sequence[Inbox]]:
+        """The fields of `Receivers`. Raises MetadataBehind."""
+        topology, topics = self.node.metadata.topology, self.topics
         follows = binding_filter(self.node.metadata, vhost, topic) if topic else None
         if follows is not None or topics.may_reach_subscribers(vhost, exchange):
             if not is_current and topics.is_behind:
@@ -223,19 +276,12 @@ class Router:
                 uids, inboxes = topics.subscribers(
                     vhost, topic or topic_of(routing_keys[0]), sender=sender, is_local=is_local
                 )
-                if uids:
-                    if queues:
-                        uids = uids.union([queue.uid for queue in queues])
-                    if len(uids) >= WIDE_PLAN_QUEUES_MIN and accepts is None:
-                        return self._wide_plan(plans, uids, inboxes)
-                    queues = list(filter(None, map(topology.queue_by_uid, sorted(uids))))
+                return queues, uids, inboxes
         elif routing_keys[1:]:  # one walk for all keys: CC may have thousands
             queues = topology.route_all(vhost, exchange, routing_keys, message) or ()
         else:
             queues = topology.route(vhost, exchange, routing_keys[0], message) or ()
-        if not (queues or inboxes):
-            return NOWHERE
-        return self.plan_to(plans, queues if accepts is None else list(filter(accepts, queues)), inboxes)
+        return queues, _NO_SUBSCRIBERS, ()
 
     def plan_to(
         self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()

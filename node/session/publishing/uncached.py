@@ -24,6 +24,7 @@ from node.message.field_types import shown_text
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, parse_destination
 from node.session.access.access_control import (
+    Principal,
     TopicPermissions,
     check_access,
     check_topic,
@@ -421,7 +422,7 @@ def _check_write_access(session: ClientSession, name: str, routing_key: str) -> 
         raise PreconditionFailed("a routing key must be UTF-8 until all nodes run the newest release")
 
 
-def check_publishable(session: ClientSession, name: str) -> None:
+def check_publishable(session: Principal, name: str) -> None:
     """Raise 404 unless the exchange exists, and 403 if it is internal."""
     exchange = session.node.metadata.topology.exchange(session.vhost, name)
     if exchange is None:

@@ -101,15 +101,17 @@ def reply_to_enqueue(
             engine.effects.reply(meta, request_id, Rejection.MOVED)
         else:
             moved = [(0, count - 1, uid, False) for uid in uids if uid in engine.moved_away_uids]
-            engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, moved))
+            engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, moved, count))
     elif rejected or meta.origin in engine.effects.unreported_overflows:
         engine.has_refused_messages = True
-        engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, rejected))
+        engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, rejected, count))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)
 
 
-def _overflow_reply(engine: Engine, rejected: list[Refusal]) -> Overflowed:
+def _overflow_reply(engine: Engine, rejected: list[Refusal], count: int) -> Overflowed:
     """A node of release 1.0 could not decode relayed refusals."""
     ranges = tuple(merge_ranges([each[:2] for each in rejected]))
+    if count == 1 and engine.version >= Behaviour.RELEASE_1_3:
+        return Overflowed(ranges, tuple(sorted(rejected)))
     return Overflowed(ranges, disjoint_refusals(rejected) if engine.version >= Behaviour.RELEASE_1_1 else ())

@@ -2,9 +2,12 @@
 
 import sys
 from base64 import b64decode
+from collections.abc import Sequence
 from contextlib import aclosing
 from typing import Any, Literal
 
+from node.broker.metadata.records import QueueRecord
+from node.broker.version import Capability
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, Properties, Size, takes
@@ -21,7 +24,7 @@ from node.management.api.resources.messages.payloads import show_base64, show_pa
 from node.management.api.resources.messages.search import SearchParams
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
-from node.management.api.resources.topology.route_trace import BINDINGS_MAX, trace_route
+from node.management.api.resources.topology.route import BINDINGS_MAX, Route
 from node.management.stats.queue_reader import read_queues
 from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
@@ -38,6 +41,8 @@ OUTCOME_BY_ACKMODE = {
 }
 """By `ackmode`."""
 NOT_DELIVERED = (0, 0, 0)
+NAMED_QUEUES_MAX = 10
+OTHERS_UNKNOWN_TEXT = "other queues on its route may have it"
 
 
 class GetBody(Model):
@@ -82,28 +87,61 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
 
     @takes(PublishBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Publish one message. The response names the queues that it reached, unless routing was random."""
+        """Publish one message. The response names the queues that it reached, unless routing was random.
+
+        `queue_count` is present if that list is cut, and `mqtt_nodes` if clean MQTT sessions at these nodes got it.
+        If a queue rejects the message, the status is 400, and the reason says which are full and which have it.
+        """
         body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
         payload = read_payload(body.payload, body.payload_encoding)
         try:
             async with request.client() as client:
-                # Nothing can change between these two lines.
-                trace, is_random = trace_route(request, routing_key, properties)
-                is_routed, is_accepted = await client.publish(
-                    exchange_name(request), routing_key, properties, payload
-                )
-                if not is_accepted:
-                    raise errors.bad_request("a queue is full and rejected the message")
+                route = Route(request, routing_key, properties)
+                if not route.queues:  # then a publish also waits for bindings that were made elsewhere
+                    await request.node.changes.read_barrier()
+                    route = Route(request, routing_key, properties)
+                published = await client.publish(exchange_name(request), routing_key, properties, payload)
+                if not published.is_accepted:
+                    raise errors.bad_request(_describe_rejection(request, route, published.full_queues))
         except AccessRefused:
             raise
         except SoftError as error:
             raise errors.bad_request(f"{error.reply_code} {error.reply_text}") from None
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
-        if trace is None or is_random:
-            return {"routed": is_routed}
-        return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
+        answer: dict[str, Any] = {"routed": published.is_routed}
+        if not route.is_random:
+            answer["queues"] = [queue.name for queue in route.queues[:BINDINGS_MAX]]
+            if len(route.queues) > BINDINGS_MAX:
+                answer["queue_count"] = len(route.queues)
+            if route.mqtt_nodes:
+                answer["mqtt_nodes"] = route.mqtt_nodes
+        return answer
+
+
+def _describe_rejection(request: ApiRequest, route: Route, full_uids: Sequence[int]) -> str:
+    """Which queues are full, and which have the message, as far as that is known."""
+    full = list(filter(None, map(request.metadata.topology.queue_by_uid, full_uids)))
+    if not full:
+        return f"a queue is full or moving, and rejected the message; {OTHERS_UNKNOWN_TEXT}"
+    cause = f"{_name_queues(full)} {'is' if len(full) == 1 else 'are'} full and rejected the message"
+    is_complete = all(request.view.has_version(queue.group, Capability.ALL_REFUSALS) for queue in full)
+    rejecting = set(full_uids)
+    takers = [f"the MQTT clients at {', '.join(route.mqtt_nodes)}"] if route.mqtt_nodes else []
+    if others := [queue for queue in route.queues if queue.uid not in rejecting]:
+        takers.insert(0, _name_queues(others))
+    if route.is_random or (others and not is_complete):
+        return f"{cause}; {OTHERS_UNKNOWN_TEXT}"
+    if not takers:
+        return f"{cause}; no queue has it"
+    return f"{cause}; it has reached {' and '.join(takers)}, where a retry would double it"
+
+
+def _name_queues(queues: Sequence[QueueRecord]) -> str:
+    names = ", ".join([repr(queue.name) for queue in queues[:NAMED_QUEUES_MAX]])
+    more = f" and {len(queues) - NAMED_QUEUES_MAX:,} more" if len(queues) > NAMED_QUEUES_MAX else ""
+    return f"{'queue' if len(queues) == 1 else 'queues'} {names}{more}"
 
 
 def refuse_get_of_stream(request: ApiRequest) -> None:

@@ -72,6 +72,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Get copies of the messages that were published since the last call with this `id`.
 
+        `routed` is false for a message that no queue or subscriber takes.
         `skipped` counts those above the limits. `started` names the nodes that watch only from now on, and
         `unreachable` those that do not. The view ends 10 seconds after its last call, or with `last`.
         """
@@ -152,8 +153,9 @@ async def read_tap(request: ApiRequest, query: ReadTap, show: Callable[[Copy], R
 
 
 def _decode(exchange: str, row: list[Any]) -> Copy:
-    at_ms, routing_key, header, body, body_bytes, *_ = row
-    return Copy(at_ms, Record(exchange, routing_key, b64decode(header), b64decode(body)), body_bytes)
+    at_ms, routing_key, header, body, body_bytes, *newer = row
+    record = Record(exchange, routing_key, b64decode(header), b64decode(body))
+    return Copy(at_ms, record, body_bytes, is_routed=newer[0] if newer else None)
 
 
 def _has_forbidden_topic(reader: Principal, exchange: str, copy: Copy) -> bool:
@@ -189,5 +191,6 @@ def show_copy(copy: Copy) -> Row:
         "published_at_ms": copy.at_ms,
         "payload_bytes": copy.body_bytes,
         "truncated": not is_whole,
+        "routed": copy.is_routed,
         **show_payload(copy.record.body, is_whole=is_whole),
     }

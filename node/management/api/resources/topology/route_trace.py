@@ -10,23 +10,18 @@ from typing import Any
 
 from pydantic import Field
 
-from node.broker.exchanges.routable import DecodedMessage
-from node.broker.metadata.records import BindingRecord, RouteTrace
+from node.broker.metadata.records import BindingRecord, ExchangeRecord
 from node.management.api import errors
-from node.management.api.parsing.models import Count, Model, Properties, check_unicode, takes
+from node.management.api.parsing.models import Count, Model, Properties, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.topology.bindings import list_bindings, show_binding
-from node.management.api.resources.topology.exchanges import exchange_name, find_exchange
+from node.management.api.resources.topology.exchanges import find_exchange
+from node.management.api.resources.topology.route import BINDINGS_MAX, Route
 from node.management.api.responses.pagination import Listing
-from node.message.field_types import TABLE_DEPTH_MAX, encode_shortstr
-from node.message.nesting import is_deeper
-from node.message.properties import BasicProperties, decode_header, encode_header
-from node.session.publishing.directives import cc_routing_keys
-from node.system.cooperative import map_cooperatively, yield_if_due
+from node.message.properties import BasicProperties
+from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
-BINDINGS_MAX = 500
-"""Bindings and queues in one response."""
 SCAN_BATCH = 100
 """Bindings examined between two checks of the time slice."""
 
@@ -53,22 +48,27 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route", serves_
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Report which queues a message would reach, and through which bindings.
 
-        `random` (deprecated alias: `by_chance`) is true if the next message may be routed differently.
+        `subscribers` are those of the queues that it reaches by an MQTT filter, and `mqtt_nodes` the nodes whose clean
+        sessions would get it. `random` (deprecated alias: `by_chance`) is true if the next message may be routed
+        differently. 400 for an internal exchange.
         """
+        await request.node.changes.read_barrier()
         find_exchange(request)
         body = request.body(RouteBody)
         try:
-            trace, is_random = trace_route(request, body.routing_key, body.properties)
+            route = Route(request, body.routing_key, body.properties)
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
-        assert trace is not None, "the exchange was there a moment ago"
+        trace = route.trace()
         return {
-            "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]],
-            "queue_count": len(trace.queues),
+            "queues": [queue.name for queue in route.queues[:BINDINGS_MAX]],
+            "queue_count": len(route.queues),
+            "subscribers": [queue.name for queue in route.subscribers[:BINDINGS_MAX]],
+            "mqtt_nodes": route.mqtt_nodes,
             "bindings": map(partial(show_binding, request), trace.bindings),
             "alternates": [{"source": source, "destination": target} for source, target in trace.alternates],
-            "random": is_random,
-            "by_chance": is_random,
+            "random": route.is_random,
+            "by_chance": route.is_random,
         }
 
 
@@ -79,27 +79,36 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get the first bindings, optionally of one `exchange` or `queue`, whose names or key contain `text`.
 
-        `truncated` (deprecated alias: `is_cut`) is true if there are more than `count`.
+        `exchanges` has those that the bindings name, and those that the search finds with an alternate exchange.
+        With `exchange`, `sources` names the first exchanges that pass messages on to it.
+        `truncated` (deprecated alias: `is_cut`) is true if there are more than `count` of either.
         """
         vhost, metadata = request.vhost, request.metadata
-        count = min(request.params(TopologyParams).count, BINDINGS_MAX)
+        params = request.params(TopologyParams)
+        count = min(params.count, BINDINGS_MAX)
         matches = await _first_bindings(_matching_bindings(request, count + 1), count + 1)
+        with_alternate = await filter_cooperatively(
+            partial(_has_matching_alternate, params), list(metadata.topology.exchanges(vhost))
+        )
         shown = matches[:count]
-        names = {each.source: None for each in shown} | {
-            each.destination: None for each in shown if each.to_exchange
-        }
-        exchanges = [
-            record for name in names if (record := metadata.topology.exchange(vhost, name)) is not None
-        ]
-        return {
+        names = [each.source for each in shown] + [each.destination for each in shown if each.to_exchange]
+        names += [each.name for each in with_alternate[:count]]
+        if params.exchange is not None:
+            names.append(params.exchange)
+        exchanges = filter(None, [metadata.topology.exchange(vhost, name) for name in dict.fromkeys(names)])
+        is_truncated = max(len(matches), len(with_alternate)) > count
+        answer: dict[str, Any] = {
             "bindings": map(partial(show_binding, request), shown),
             "exchanges": [
                 {"name": record.name, "type": record.type, "alternate": record.alternate}
                 for record in exchanges
             ],
-            "truncated": len(matches) > count,
-            "is_cut": len(matches) > count,
+            "truncated": is_truncated,
+            "is_cut": is_truncated,
         }
+        if params.exchange is not None:
+            answer["sources"] = _sources_of(request, params.exchange, with_alternate, count)
+        return answer
 
 
 class TopologyBindings(Resource, path="vhosts/{vhost}/topology/bindings"):
@@ -112,29 +121,23 @@ class TopologyBindings(Resource, path="vhosts/{vhost}/topology/bindings"):
         return list_bindings(request, (each for each in matches if each is not None))
 
 
-def trace_route(
-    request: ApiRequest, routing_key: str, properties: BasicProperties
-) -> tuple[RouteTrace | None, bool]:
-    """The route of a message from the exchange of the path, and whether a random choice was part of it.
+def _has_matching_alternate(search: BindingSearch, exchange: ExchangeRecord) -> bool:
+    """The way to an alternate exchange is searched like a binding without a key."""
+    if exchange.alternate is None or search.queue is not None:
+        return False
+    ends = (exchange.name, exchange.alternate)
+    if search.exchange not in (None, *ends):
+        return False
+    return search.text.lower() in "\n".join([name for name in ends if name != search.exchange]).lower()
 
-    The route is None if there is no such exchange.
 
-    Raises:
-        ValueError: a property does not fit its field.
-        PreconditionFailed: 406, a header has a value that it must not have.
-    """
-    # Round-trip through the wire format, which for example gives each number its AMQP type.
-    check_unicode("routing_key", routing_key)
-    encode_shortstr(routing_key)
-    if is_deeper(properties.headers, TABLE_DEPTH_MAX):
-        raise ValueError(f"headers are nested deeper than {TABLE_DEPTH_MAX}")
-    _, decoded = decode_header(encode_header(0, properties))
-    keys = (routing_key, *cc_routing_keys(decoded.headers or {}))
-    message = DecodedMessage(decoded, request.view.random_bytes)
-    trace = request.metadata.topology.trace(
-        request.vhost, exchange_name(request), keys, message, bindings_max=BINDINGS_MAX
-    )
-    return trace, message.is_route_random
+def _sources_of(
+    request: ApiRequest, name: str, with_alternate: list[ExchangeRecord], count: int
+) -> list[str]:
+    bindings = request.metadata.topology.bindings_at(request.vhost, name, count, is_exchange=True)
+    sources = {each.source for each in bindings}
+    sources.update([each.name for each in with_alternate])
+    return sorted(sources - {name})[:count]
 
 
 def _matching_bindings(request: ApiRequest, limit: int | None = None) -> Iterator[BindingRecord | None]:

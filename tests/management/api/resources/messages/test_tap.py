@@ -75,6 +75,18 @@ def test_routes_stay_as_they_are(api: ApiDriver) -> None:
     assert poll(api, id="shop").json["started"] == ["n1"]
 
 
+def test_unroutable_messages_are_marked_as_of_their_time(api: ApiDriver) -> None:
+    api.alone.declare("q")
+    api("POST", "bindings/%2F/e/shop/q/q", {"routing_key": "bound"})
+    poll(api)
+    client = api.connect()
+    client.publish("bound", b"", exchange="shop")
+    client.publish("late", b"", exchange="shop")
+    client.publish("late", b"", exchange="shop", headers={"BCC": ["bound"]})
+    api("POST", "bindings/%2F/e/shop/q/q", {"routing_key": "late"})
+    assert column(poll(api), "routed") == [True, False, True]
+
+
 def test_dead_letters_are_shown_at_their_exchange(api: ApiDriver) -> None:
     api("PUT", "queues/%2F/full", {"arguments": {"x-max-length": 0, "x-dead-letter-exchange": "shop"}})
     poll(api)

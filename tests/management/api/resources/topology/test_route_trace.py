@@ -1,5 +1,6 @@
 """Where messages would go, and what is bound to what, over HTTP."""
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -7,6 +8,8 @@ import pytest
 from node.broker.metadata import changes
 from node.management.api.resources.topology.route_trace import SCAN_BATCH
 from tests.management.api.client import ApiDriver
+
+MESSAGE = {"properties": {}, "routing_key": "k", "payload": "", "payload_encoding": "string"}
 
 
 @pytest.fixture
@@ -77,6 +80,68 @@ def test_publish_names_the_queues_unless_routing_is_random(api: ApiDriver) -> No
     api("PUT", "exchanges/%2F/r", {"type": "x-random"})
     bind(api, "r", "q/jobs")
     assert api("POST", "exchanges/%2F/r/publish", message).json == {"routed": True}
+
+
+def test_internal_exchange_is_refused_with_the_reason(api: ApiDriver) -> None:
+    api("PUT", "exchanges/%2F/inner", {"type": "fanout", "internal": True})
+    bind(api, "inner", "q/jobs")
+    for action in ("route", "publish"):
+        answer = api("POST", f"exchanges/%2F/inner/{action}", MESSAGE)
+        assert (answer.status, answer.json["reason"]) == (
+            400,
+            "cannot publish to internal exchange 'inner' in vhost '/'",
+        )
+
+
+def test_random_route_has_the_bindings_of_its_queue(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(api.view, "random_bytes", Random(1).randbytes)
+    api("PUT", "exchanges/%2F/r", {"type": "x-random"})
+    bind(api, "r", "q/jobs")
+    bind(api, "r", "q/letters")
+    answers = [api("POST", "exchanges/%2F/r/route").json for _ in range(40)]
+    ways = {(each["queues"][0], each["bindings"][0]["destination"]) for each in answers}
+    assert ways == {("jobs", "jobs"), ("letters", "letters")}
+
+
+@pytest.mark.parametrize(
+    ("lengths_max", "reason"),
+    [
+        ({"a": 0}, "queue 'a' is full and rejected the message; no queue has it"),
+        (
+            {"a": 0, "b": 5, "c": 0, "d": 5},
+            (
+                "queues 'a', 'c' are full and rejected the message; "
+                "it has reached queues 'b', 'd', where a retry would double it"
+            ),
+        ),
+    ],
+)
+def test_rejected_publish_says_who_is_full_and_who_has_it(
+    api: ApiDriver, lengths_max: dict[str, int], reason: str
+) -> None:
+    for name, length_max in lengths_max.items():
+        arguments = {"x-max-length": length_max, "x-overflow": "reject-publish"}
+        api("PUT", f"queues/%2F/{name}", {"durable": True, "arguments": arguments})
+        bind(api, "amq.fanout", f"q/{name}")
+    answer = api("POST", "exchanges/%2F/amq.fanout/publish", MESSAGE)
+    assert (answer.status, answer.json["reason"]) == (400, reason)
+    for name, length_max in lengths_max.items():
+        assert api("GET", f"queues/%2F/{name}").json["messages"] == min(length_max, 1)
+
+
+def test_topology_has_exchanges_with_only_an_alternate_one(api: ApiDriver) -> None:
+    api("PUT", "exchanges/%2F/lone", {})
+    api("PUT", "policies/%2F/p", {"pattern": "^lone$", "definition": {"alternate-exchange": "amq.fanout"}})
+    lone = [{"name": "lone", "type": "direct", "alternate": "amq.fanout"}]
+    path = "vhosts/%2F/topology"
+    found = [
+        api("GET", path + query).json["exchanges"] for query in ("", "?text=LON", "?text=x", "?queue=jobs")
+    ]
+    assert found == [lone, lone, [], []]
+    bind(api, "amq.topic", "e/amq.fanout")
+    bind(api, "amq.fanout", "e/amq.direct")
+    assert api("GET", f"{path}?exchange=amq.fanout").json["sources"] == ["amq.topic", "lone"]
+    assert api("GET", f"{path}?exchange=lone").json["sources"] == []
 
 
 def keys(answer: Any) -> list[str]:
