@@ -5,9 +5,10 @@ from urllib.parse import quote
 
 import pytest
 
-from integration.harness import Cluster
-from integration.links.shovels import fill, shovel
+from integration.harness import HOST, Cluster
+from integration.links.shovels import await_link, fill, shovel
 from integration.page.browser import needs_browser, run_scenario
+from node.net.tls.ca import CertificateAuthority
 
 ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 30
 
@@ -20,6 +21,7 @@ def test_links(tmp_path: Path) -> None:
         fill(node, "orders", 120)
         fill(node, "invoices", 30)
         fill(node, "unrouted", 7)
+        fill(node, "archive", 0)
         shovel(node, "unrouted", dest_exchange="amq.direct")
         shovel(node, quote(ODD, safe=""), src_queue=ODD, dest_uri=node.url, dest_queue="far")
         node.api("PUT", "vhosts/paris")
@@ -37,3 +39,25 @@ def test_links(tmp_path: Path) -> None:
             "mover",
             "feeder",
         }
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@needs_browser
+def test_shovels_are_checked_and_run_over_tls(tmp_path: Path) -> None:
+    authority = CertificateAuthority(tmp_path)
+    certificate, key = authority.make("node", [HOST])
+    settings = {"tls_certificate_file": str(certificate), "tls_key_file": str(key)}
+    cluster = Cluster(tmp_path, nodes=1, settings=settings)
+    node = cluster.nodes[0]
+    address = f"{HOST}:{node.amqp + 3000}"
+    node.file.write_text(f'{node.file.read_text()}amqps = "{address}"\n')
+    with cluster:
+        for queue, count in (("orders", 20), ("archive", 0), ("empty", 0), ("resting", 0)):
+            fill(node, queue, count)
+        shovel(node, "resting", dest_queue="elsewhere")
+        node.api("PUT", "links/%2F/shovel/resting/pause")
+        await_link(node, "resting", state="paused")
+        fill(node, "resting", 363)
+        run_scenario("shovels", node, TLS_URI=f"amqps://{address}", CA_FILE=str(authority.file))
+        assert cluster.counts("archive", node) == (20, 0)

@@ -28,13 +28,14 @@ test("a shovel is added, but not with a wrong URI, nor over another", async () =
   await page.getByLabel("Name", { exact: true }).fill("unrouted");
   await field("Source", "Queue").fill("orders");
   await field("Destination", "Queue").fill("archive");
+  await add();
+  await page.getByText("This name exists already").waitFor();
+  await expectFailedRequest(412, "parameters/shovel");
+  await page.getByLabel("Name", { exact: true }).fill("mover");
   await field("Destination", "URI").fill("nonsense");
   await add();
-  await page.getByText("A shovel with this name exists.").waitFor();
-  await page.getByLabel("Name", { exact: true }).fill("mover");
-  await add();
   await expectFailedRequest(400, "parameters/shovel");
-  await page.getByRole("alert").filter({ hasText: "expected amqp://" }).waitFor();
+  await page.getByRole("group", { name: "Destination" }).getByRole("alert").filter({ hasText: "expected amqp://" }).waitFor();
   await checkPage("links");
   await field("Destination", "URI").fill("");
   await add();
@@ -66,7 +67,7 @@ test("a link with an odd name is paused, resumed, restarted and deleted", async 
 
 test("for federation, the question names the whole upstream", async () => {
   await page.getByRole("button", { name: "Delete: amq.fanout" }).click();
-  await page.getByText("Delete the upstream paris, with all its links?").waitFor();
+  await page.getByText("Delete the upstream “paris” in the virtual host “/”, with all its links?").waitFor();
   await page.getByRole("button", { name: "Cancel" }).click();
 });
 

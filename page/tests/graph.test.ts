@@ -24,7 +24,7 @@ test("bindings between the same two are one line, and an exchange is no queue of
 });
 
 test("the traced route is included in a truncated topology", () => {
-  const trace = { exchange: "x", queues: ["late"], queue_count: 1, random: false, alternates: [], bindings: [binding("x", "late", "z")] };
+  const trace = { exchange: "x", queues: ["late"], subscribers: [], mqtt_nodes: [], queue_count: 1, random: false, alternates: [], bindings: [binding("x", "late", "z")] };
   const { nodes, edges } = graphOf(BOUND, trace, null);
   assert.deepEqual([...nodes.values()].filter((node) => node.isOnRoute).map(({ id }) => id), ["exchange x", "queue late"]);
   assert.equal([...edges.values()].filter((edge) => edge.isOnRoute).length, 1);

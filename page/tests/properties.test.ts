@@ -1,13 +1,23 @@
 /** What somebody writes into the form for a message becomes its headers and properties. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseHeaders, propertiesOf } from "../src/components/publish/properties";
+import "./browser-stubs";
+
+const { parseHeaders, propertiesOf } = await import("../src/components/publish/properties");
 
 test("headers keep the types of JSON, and all else is text", () => {
   const lines = 'customer=anna\n x-delay = 5000 \n\nnote="7"\nsum=a=b\nfast=true\nid=12345678901234567890';
   assert.deepEqual(parseHeaders(lines), {
     customer: "anna", "x-delay": 5000, note: "7", sum: "a=b", fast: true, id: "12345678901234567890",
   });
+});
+
+test("a line that is no header is refused, and so is a name that comes twice", () => {
+  for (const line of ["customer: anna", "customer", "=anna", "query: a=b"]) {
+    assert.throws(() => parseHeaders(`kind=1\n${line}`), (error: Error) => error.message.includes(`“${line}”`));
+  }
+  assert.throws(() => parseHeaders("kind=1\nkind=2"), /“kind” is given twice/);
+  assert.deepEqual(parseHeaders("urn:kind=\nat=12: 30"), { "urn:kind": "", at: "12: 30" });
 });
 
 test("what is empty is no property, and a message is kept unless somebody says otherwise", () => {

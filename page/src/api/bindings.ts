@@ -22,7 +22,7 @@ export interface Endpoint {
 
 export interface Topology {
   bindings: Binding[];
-  /** The exchanges that the bindings name. */
+  /** The exchanges that the bindings name, and those that the search finds with an alternate exchange. */
   exchanges: { name: string; type: string; alternate: string | null }[];
   /** There are more bindings. */
   truncated: boolean;
@@ -56,6 +56,10 @@ export interface RouteTrace {
   /** Truncated; `queue_count` has the total. */
   queues: string[];
   queue_count: number;
+  /** Those of the queues that it reaches by an MQTT filter. */
+  subscribers: string[];
+  /** The nodes whose clean MQTT sessions would get it. */
+  mqtt_nodes: string[];
   bindings: Binding[];
   alternates: { source: string; destination: string }[];
   /** Routing is random: the next message may go elsewhere. */

@@ -12,6 +12,8 @@ export interface Exchange {
   auto_delete: boolean;
   internal: boolean;
   arguments: Record<string, unknown>;
+  /** The policy that applies, if any. */
+  policy?: string;
   message_stats?: { publish_in_details?: { rate: number }; publish_out_details?: { rate: number } };
 }
 

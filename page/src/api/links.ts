@@ -1,5 +1,6 @@
 /** Shovels, federation links and MQTT bridges. */
-import { request } from "./client";
+import { request, requestTagged } from "./client";
+import { dryRun, type Effects } from "./effects";
 import { listOf } from "./lists";
 
 export interface Link {
@@ -27,17 +28,18 @@ export interface Link {
   rate: number;
   stalled_s: number;
   exactly_once: boolean;
+  /** The queues that it has made for itself, and that are deleted with it. `messages` is null where they cannot be counted. */
+  buffers: { uri: string; messages: number | null }[];
 }
 
 export const LINKS = listOf<Link>("links");
 
-export async function hasShovel(vhost: string, name: string): Promise<boolean> {
-  const shovels = await request<{ name: string }[]>(["parameters", "shovel", vhost], { query: { columns: "name" } });
-  return shovels.some((each) => each.name === name);
+export function previewShovel(vhost: string, name: string, value: Record<string, string>): Promise<Effects> {
+  return dryRun(["parameters", "shovel", vhost, name], { method: "PUT", body: { value } });
 }
 
-export function putShovel(vhost: string, name: string, value: Record<string, string>): Promise<void> {
-  return request(["parameters", "shovel", vhost, name], { method: "PUT", body: { value } });
+export function addShovel(vhost: string, name: string, value: Record<string, string>): Promise<void> {
+  return request(["parameters", "shovel", vhost, name], { method: "PUT", body: { value }, isNew: true });
 }
 
 export function pauseLink({ vhost, component, parameter }: Link, isPaused: boolean): Promise<void> {
@@ -48,6 +50,20 @@ export function restartLink({ vhost, component, parameter }: Link): Promise<void
   return request(["links", vhost, component, parameter, "restart"], { method: "POST" });
 }
 
-export function deleteLink({ vhost, component, parameter }: Link): Promise<void> {
-  return request(["parameters", component, vhost, parameter], { method: "DELETE" });
+/** What the deletion of a link would take along. */
+export interface LinkDeletion {
+  /** The version of its parameter. */
+  etag: string;
+  /** All links of that parameter. */
+  links: Link[];
+}
+
+export async function loadLinkDeletion({ vhost, component, parameter }: Link): Promise<LinkDeletion> {
+  const { etag } = await requestTagged(["parameters", component, vhost, parameter]);
+  const links = await request<Link[]>(["links", vhost]);
+  return { etag, links: links.filter((each) => each.component === component && each.parameter === parameter) };
+}
+
+export function deleteLink({ vhost, component, parameter }: Link, etag: string): Promise<void> {
+  return request(["parameters", component, vhost, parameter], { method: "DELETE", ifMatch: etag });
 }

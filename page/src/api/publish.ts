@@ -14,6 +14,10 @@ export interface Draft {
 export interface Outcome {
   routed: boolean;
   queues?: string[];
+  /** Present if `queues` is truncated. */
+  queue_count?: number;
+  /** The nodes whose clean MQTT sessions have got it, if any. */
+  mqtt_nodes?: string[];
 }
 
 export async function publish({ vhost, exchange, routingKey, properties, payload }: Draft): Promise<Outcome> {

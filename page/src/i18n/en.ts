@@ -344,6 +344,10 @@ export const en = {
     lost: "Published, but not routed to any queue.",
     taken: "Routed to:",
     arrived: "Published and routed.",
+    others: (n: string) => `and ${n} more`,
+    mqttClients: (nodes: string) => `MQTT clients at ${nodes}`,
+    badHeader: (line: string) => `The line “${line}” is not a header. Write it as name=value, such as customer=anna.`,
+    repeatedHeader: (name: string) => `The header “${name}” is given twice. Keep one of its lines.`,
   },
   pause: {
     state: "paused",

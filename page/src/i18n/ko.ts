@@ -335,8 +335,12 @@ export const ko: Texts = {
     persistent: "영구 저장(persistent)",
     publish: "발행",
     lost: "발행했지만 어느 큐로도 라우팅되지 않았습니다.",
-    taken: "라우팅된 큐:",
+    taken: "라우팅된 대상:",
     arrived: "메시지가 큐에 도착했습니다.",
+    others: (n) => `외 ${n}개`,
+    mqttClients: (nodes) => `${nodes} 노드의 MQTT 클라이언트`,
+    badHeader: (line) => `“${line}” 줄은 헤더가 아닙니다. customer=anna처럼 이름=값 형식으로 쓰십시오.`,
+    repeatedHeader: (name) => `“${name}” 헤더가 두 번 있습니다. 한 줄만 남기십시오.`,
   },
   pause: {
     state: "일시 중지됨",

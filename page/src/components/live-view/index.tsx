@@ -5,9 +5,11 @@ import type { PollTap } from "../../api/tap";
 import { t } from "../../i18n";
 import { errorMessage } from "../../i18n/error-message";
 import { count } from "../../i18n/format";
-import { formValues } from "../../hooks/action";
+import type { Values } from "../../hooks/form";
 import { route, setQuery } from "../../state/router";
+import { Form } from "../form";
 import { NodeText } from "../node-text";
+import { Submit } from "../submit";
 import { LiveMessage } from "./message";
 import { useFeed } from "./use-feed";
 
@@ -20,19 +22,24 @@ export function LiveView({ kind, poll }: { kind: "exchange" | "topic"; poll: Pol
   const { feed, error, clear } = useFeed(poll, pattern, isPaused);
   const isWatching = feed.hasBegun && !isPaused && error === null;
 
-  function apply(event: SubmitEvent) {
-    const { filter = "" } = formValues(event);
+  async function apply({ filter = "" }: Values) {
     setQuery({ filter: filter === EVERYTHING ? "" : filter });
     setPaused(false);
+  }
+
+  function describe(failure: Error): string {
+    const status = failure instanceof ApiError ? failure.status : null;
+    if (status === 401) return texts.forbidden;
+    return status === 404 && kind === "exchange" ? texts.missing : errorMessage(failure);
   }
 
   return (
     <section class="card live" aria-label={texts.tab}>
       <div class="row">
-        <form onSubmit={apply}>
+        <Form name="live-filter" onSubmit={apply}>
           <label>{texts[kind].filter} <input key={pattern} name="filter" defaultValue={pattern} autocomplete="off" autocapitalize="off" spellcheck={false} /></label>
-          <button type="submit">{texts.apply}</button>
-        </form>
+          <Submit action={texts.apply} />
+        </Form>
         <button type="button" onClick={() => setPaused(!isPaused)}>{isPaused ? texts.resume : texts.pause}</button>
         <button type="button" onClick={clear}>{texts.clear}</button>
         <span class="state">
@@ -41,7 +48,7 @@ export function LiveView({ kind, poll }: { kind: "exchange" | "topic"; poll: Pol
         </span>
       </div>
       <p class="hint">{texts[kind].about}</p>
-      {error !== null && <p class="stale" role="alert">{error instanceof ApiError && error.status === 401 ? texts.forbidden : errorMessage(error)}</p>}
+      {error !== null && <p class="stale" role="alert">{describe(error)}</p>}
       {isWatching && feed.unreachable.length > 0 && <p class="standing-warning" role="status"><NodeText text={texts.unreachable(feed.unreachable.join(", "))} /></p>}
       {isWatching && feed.entries.length === 0 && <p class="waiting">{texts.waiting}</p>}
       <ul class="plain messages">

@@ -18,7 +18,10 @@ export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpe
         <summary>
           <time>{timeOfDay(message.published_at_ms)}</time>
           <strong>{escapeUnprintable(message.topic ?? message.routing_key ?? "") || "–"}</strong>
-          <code><MessageMarks properties={propertiesOf(message)} />{kind === "hex" ? `${t.value.messages.binary}: ${preview}` : preview}</code>
+          <code>
+            {message.routed === false && <><span class="badge warn">{t.value.live.unroutable}</span> </>}
+            <MessageMarks properties={propertiesOf(message)} />{kind === "hex" ? `${t.value.messages.binary}: ${preview}` : preview}
+          </code>
           <small>{notes.filter(Boolean).join(", ")}</small>
         </summary>
         {isOpen && (

@@ -25,8 +25,8 @@ export function useFeed(poll: PollTap, pattern: string, isPaused: boolean): { fe
       } catch (failure) {
         if (controller.signal.aborted) return;
         setError(failure as Error);
-        // A refusal would only be repeated.
-        if (failure instanceof ApiError && failure.status >= 400 && failure.status < 500) return;
+        // A refusal would only be repeated, but a missing exchange may be declared again.
+        if (failure instanceof ApiError && failure.status >= 400 && failure.status < 500 && failure.status !== 404) return;
       }
       timer = setTimeout(next, POLL_INTERVAL_MS);
     }

@@ -8,8 +8,8 @@ export function AdvancedFields({ exchange, routingKey }: { exchange: string; rou
     <details class="new">
       <summary>{texts.more}</summary>
       <div class="fields">
-        <label>{texts.exchange}<input name="exchange" value={exchange} placeholder={texts.usual} /></label>
-        {routingKey !== "" && <label>{texts.routingKey}<input name="routing_key" value={routingKey} /></label>}
+        <label>{texts.exchange}<input name="exchange" defaultValue={exchange} placeholder={texts.usual} /></label>
+        {routingKey !== "" && <label>{texts.routingKey}<input name="routing_key" defaultValue={routingKey} /></label>}
         <label class="whole">
           {texts.headers}
           <textarea name="headers" rows={2} placeholder={"customer=anna\nx-delay=60000"} />

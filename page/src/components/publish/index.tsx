@@ -1,11 +1,13 @@
-/** The publish form. It shows the queues to which the message was routed. */
+/** The publish form. It shows who has got the message. */
 import { useState } from "preact/hooks";
 import { publish, type Outcome } from "../../api/publish";
-import { linkTo } from "../../state/router";
+import type { Values } from "../../hooks/form";
 import { t } from "../../i18n";
-import { errorMessage } from "../../i18n/error-message";
-import { propertiesOf } from "./properties";
+import { Form, type Submission } from "../form";
+import { Receivers } from "../receivers";
+import { Submit } from "../submit";
 import { AdvancedFields } from "./advanced";
+import { propertiesOf } from "./properties";
 
 interface Props {
   vhost: string;
@@ -19,46 +21,34 @@ interface Props {
 export function Publish({ vhost, exchange, routingKey, onDone }: Props) {
   const texts = t.value.publish;
   const [outcome, setOutcome] = useState<Outcome | null>(null);
-  const [error, setError] = useState("");
 
-  async function send(event: SubmitEvent) {
-    event.preventDefault();
-    const form = event.currentTarget as HTMLFormElement;
+  async function send({ exchange = "", routing_key: routingKey = "", payload = "" }: Values, { form }: Submission) {
+    setOutcome(null);
     const data = new FormData(form);
     const file = data.get("file");
-    try {
-      const result = await publish({
-        vhost,
-        exchange: String(data.get("exchange")),
-        routingKey: String(data.get("routing_key")),
-        properties: propertiesOf(data),
-        payload: file instanceof File && file.name !== "" ? file : new Blob([String(data.get("payload"))]),
-      });
-      setError(result.routed ? "" : texts.lost);
-      setOutcome(result.routed ? result : null);
-      if (result.routed) clear(form);
-      onDone();
-    } catch (failure) {
-      setOutcome(null);
-      setError(errorMessage(failure as Error));
-    }
+    const body = file instanceof File && file.name !== "" ? file : new Blob([payload]);
+    // Also after a refusal: some queues may have the message.
+    const result = await publish({ vhost, exchange, routingKey, properties: propertiesOf(data), payload: body }).finally(onDone);
+    if (!result.routed) throw new Error(texts.lost);
+    setOutcome(result);
+    clear(form);
   }
 
+  const { queues = [], queue_count: queueCount = queues.length, mqtt_nodes: mqttNodes = [] } = outcome ?? {};
+  const hasNames = queues.length + mqttNodes.length > 0;
   return (
-    <form class="publish" onSubmit={send}>
+    <Form name="publish" class="publish" onSubmit={send} onInput={() => setOutcome(null)}>
       {routingKey === "" && <label>{texts.routingKey}<input name="routing_key" autocomplete="off" /></label>}
       <label>{texts.payload}<textarea name="payload" rows={3} /></label>
       <AdvancedFields exchange={exchange} routingKey={routingKey} />
-      <div class="row">
-        <button type="submit" class="main">{texts.publish}</button>
+      <Submit action={texts.publish} class="main">
         <label>{texts.file} <input name="file" type="file" /></label>
-      </div>
-      <p role="alert" class="error">{error}</p>
+      </Submit>
       <p role="status">
-        {outcome !== null && <>{outcome.queues === undefined ? texts.arrived : texts.taken} </>}
-        {outcome?.queues?.map((name) => <a key={name} href={linkTo(["queues", vhost, name])}>{name}</a>)}
+        {outcome !== null && !hasNames && texts.arrived}
+        {hasNames && <>{texts.taken} <Receivers vhost={vhost} queues={queues} queueCount={queueCount} mqttNodes={mqttNodes} /></>}
       </p>
-    </form>
+    </Form>
   );
 }
 

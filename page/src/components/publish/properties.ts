@@ -1,19 +1,23 @@
 /** Parses the publish form into headers and properties. */
+import { t } from "../../i18n";
 
 /** The string properties. */
 export const STRING_PROPERTIES = [
   "content_type", "content_encoding", "correlation_id", "reply_to", "message_id", "type", "app_id", "expiration",
 ] as const;
 
-/** One header per line, like `customer=anna`. A JSON value, such as 5 or true, keeps its type. */
+/** One header per line, like `customer=anna`. A JSON value, such as 5 or true, keeps its type. Throws for any other line. */
 export function parseHeaders(lines: string): Record<string, unknown> {
-  const nonEmpty = lines.split("\n").map((line) => line.trim()).filter((line) => line !== "");
-  return Object.fromEntries(
-    nonEmpty.map((line) => {
-      const [name = "", value = ""] = line.split(/=(.*)/s);
-      return [name.trim(), valueOf(value.trim())];
-    }),
-  );
+  const texts = t.value.publish;
+  const headers = new Map<string, unknown>();
+  for (const line of lines.split("\n").map((each) => each.trim()).filter((each) => each !== "")) {
+    const [name = "", value] = line.split(/=(.*)/s).map((part) => part.trim());
+    // A colon and a space are HTTP's form, whose value may have an equals sign.
+    if (value === undefined || name === "" || name.includes(": ")) throw new Error(texts.badHeader(line));
+    if (headers.has(name)) throw new Error(texts.repeatedHeader(name));
+    headers.set(name, valueOf(value));
+  }
+  return Object.fromEntries(headers);
 }
 
 /** The properties of a message. What is empty is left out. */

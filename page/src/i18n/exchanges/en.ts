@@ -30,6 +30,12 @@ export const exchanges = {
     "x-random": "Each message goes to one binding, chosen at random.",
     "x-rtopic": "The routing key of a message is a pattern. The message goes to all bindings whose key matches.",
   },
+  neighbours: {
+    alternate: "What no binding takes goes to the alternate exchange:",
+    byPolicy: (name: string) => `set by the policy “${name}”`,
+    internal: "Clients cannot publish to an internal exchange.",
+    passedOn: "Messages that other exchanges pass on to this one are not in its rates or its live view. They appear where they were published:",
+  },
   arguments: {
     "alternate-exchange": "Alternate exchange",
     "x-delayed-type": "Routing type",
@@ -69,6 +75,7 @@ export const bindings = {
 export const topology = {
   title: "Binding graph",
   none: "No bindings in this virtual host.",
+  noMatch: "No match. Search for a part of a name or of a routing key.",
   link: "Binding graph",
   around: (name: string) => `Around “${name}”`,
   open: "Open its page",
@@ -80,6 +87,6 @@ export const topology = {
   hide: "Clear",
   reached: "The message would reach:",
   random: "Routing is random. This time the message would reach:",
-  others: (n: string) => `and ${n} more`,
+  noExchange: (name: string) => `There is no exchange “${name}” in this virtual host.`,
   lost: "The message would reach no queue.",
 };

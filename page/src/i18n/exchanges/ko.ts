@@ -32,6 +32,12 @@ export const exchanges: Texts["exchanges"] = {
     "x-random": "각 메시지가 무작위로 선택된 바인딩 하나로 전달됩니다.",
     "x-rtopic": "메시지의 라우팅 키가 패턴입니다. 키가 일치하는 모든 바인딩으로 전달됩니다.",
   },
+  neighbours: {
+    alternate: "어느 바인딩에도 맞지 않는 메시지가 가는 대체 익스체인지:",
+    byPolicy: (name) => `“${name}” 정책으로 설정됨`,
+    internal: "클라이언트는 내부 익스체인지에 발행할 수 없습니다.",
+    passedOn: "다른 익스체인지가 넘겨준 메시지는 이 익스체인지의 속도와 실시간 보기에 나타나지 않습니다. 처음 발행된 곳에 나타납니다:",
+  },
   arguments: {
     "alternate-exchange": "대체 익스체인지",
     "x-delayed-type": "라우팅 방식",
@@ -71,6 +77,7 @@ export const bindings: Texts["bindings"] = {
 export const topology: Texts["topology"] = {
   title: "바인딩 그래프",
   none: "바인딩이 없습니다.",
+  noMatch: "일치하는 항목이 없습니다. 이름이나 라우팅 키의 일부로 검색하십시오.",
   link: "바인딩 그래프",
   around: (name) => `“${name}” 주변`,
   open: "페이지 열기",
@@ -80,8 +87,8 @@ export const topology: Texts["topology"] = {
   headers: "헤더(한 줄에 하나씩)",
   show: "경로 보기",
   hide: "경로 숨기기",
-  reached: "메시지가 도착할 큐:",
+  reached: "메시지가 도착할 대상:",
   random: "무작위로 결정됩니다. 이번에는 다음 큐에 도착합니다:",
-  others: (n) => `외 ${n}개`,
+  noExchange: (name) => `이 가상 호스트에 “${name}” 익스체인지가 없습니다.`,
   lost: "메시지가 어느 큐에도 도착하지 않습니다.",
 };

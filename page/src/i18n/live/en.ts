@@ -17,6 +17,8 @@ export const live = {
   paused: "Paused",
   seen: (n: string) => `Messages: ${n}`,
   waiting: "Waiting for messages …",
+  unroutable: "unroutable",
+  missing: "This exchange does not exist now. The view continues when it is declared again.",
   retained: "retained",
   cut: "Only the beginning is shown.",
   skipped: (n: string) => `Not shown: ${n}. Narrow the filter to see all.`,

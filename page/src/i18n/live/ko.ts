@@ -19,6 +19,8 @@ export const live: typeof en = {
   paused: "일시 중지됨",
   seen: (n) => `메시지: ${n}`,
   waiting: "메시지를 기다리는 중 …",
+  unroutable: "라우팅 불가",
+  missing: "지금은 이 익스체인지가 없습니다. 다시 선언되면 계속 표시합니다.",
   retained: "보존",
   cut: "앞부분만 표시됩니다.",
   skipped: (n) => `표시되지 않은 메시지: ${n}개. 모두 보려면 필터를 좁히십시오.`,

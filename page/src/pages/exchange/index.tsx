@@ -15,6 +15,7 @@ import { historyFor } from "../../state/history";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { ExchangeDeletion } from "./deletion";
+import { Neighbours } from "./neighbours";
 import { Summary } from "./summary";
 import { useAccess } from "../../hooks/access";
 
@@ -37,9 +38,10 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
   const isLive = hasLiveView && route.value.path[3] === "live";
   return (
     <>
-      <h1>{name || texts.default} {name !== "" && <Copy text={name} />}</h1>
+      <h1>{name || texts.default}{vhost !== "/" && <small class="hint"> {vhost}</small>} {name !== "" && <Copy text={name} />}</h1>
       <LoadStatus of={live} />
       {exchange !== null && <Summary exchange={exchange} />}
+      {exchange !== null && name !== "" && <Neighbours exchange={exchange} isLive={isLive} />}
       {exchange !== null && hasLiveView && (
         <Tabs
           label={texts.sections}

@@ -7,7 +7,9 @@ import { TYPES } from "../exchanges/types";
 export function Summary({ exchange }: { exchange: Exchange }) {
   const texts = t.value.exchanges;
   const type = TYPES.find((each) => each === exchange.type);
-  const args = Object.entries(exchange.arguments).map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
+  const args = Object.entries(exchange.arguments)
+    .filter(([name]) => name !== "alternate-exchange") // see `Neighbours`
+    .map(([name, value]) => `${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
   const about = exchange.name === "" ? texts.ofDefault : type !== undefined && texts.types[type];
   return (
     <p class="about">

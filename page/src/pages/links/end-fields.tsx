@@ -21,7 +21,7 @@ export function EndFields({ end }: { end: "src" | "dest" }) {
             {KINDS.map((each) => <option key={each} value={each}>{texts.kinds[each]}</option>)}
           </select>
         </div>
-        <Field name={`${end}-${kind}`} label={texts.kinds[kind]} required maxLength={255} />
+        <Field name={`${end}-${kind}`} label={texts.kinds[kind]} hint={kind === "queue" && texts.queueHint} required maxLength={255} />
         {kind === "address" && <input type="hidden" name={`${end}-protocol`} value="amqp10" />}
         {kind === "exchange" && <Field name={`${end}-exchange-key`} label={texts.keys[end]} hint={texts.keyHints[end]} maxLength={255} />}
       </div>

@@ -1,12 +1,15 @@
-/** Adds a shovel. */
+/** Adds a shovel. It asks first if the node finds a likely mistake in it. */
 import { useState } from "preact/hooks";
-import { hasShovel, putShovel } from "../../api/links";
-import { Field } from "../../components/field";
+import { addShovel, previewShovel } from "../../api/links";
+import { confirm } from "../../components/confirm-dialog";
+import { Form } from "../../components/form";
+import { NameField } from "../../components/name-field";
+import { Submit } from "../../components/submit";
+import { Warnings } from "../../components/warnings";
 import { t } from "../../i18n";
 import { useAccess } from "../../hooks/access";
-import { formValues } from "../../hooks/action";
+import type { Values } from "../../hooks/form";
 import { isAdministrator, isPolicymaker } from "../../state/session";
-import { FormCard } from "../admin/form-card";
 import { VhostField } from "../admin/vhost-field";
 import { EndFields } from "./end-fields";
 
@@ -16,33 +19,35 @@ export function NewShovel({ onAdded }: { onAdded: () => void }) {
   const [added, setAdded] = useState(0); // a new key empties the fields, whose URIs have passwords
   const hasVhost = useAccess().vhosts().length > 0;
 
-  async function add(event: SubmitEvent) {
-    const { name = "", ...fields } = formValues(event);
-    if (await hasShovel(vhost, name)) throw new Error(texts.exists);
+  async function add({ name = "", vhost: _vhost, ...fields }: Values) {
     const here = `amqp:///${encodeURIComponent(vhost)}`;
-    const filled = Object.entries(fields).filter(([, value]) => value !== "");
-    await putShovel(vhost, name, { "src-uri": here, "dest-uri": here, ...Object.fromEntries(filled) });
+    const filled = Object.entries(fields).filter(([, text]) => text !== "");
+    const value = { "src-uri": here, "dest-uri": here, ...Object.fromEntries(filled) };
+    const { warnings = [] } = await previewShovel(vhost, name, value);
+    const question = { text: texts.doubt(name), action: texts.addAnyway, details: <Warnings of={warnings} /> };
+    if (warnings.length > 0 && !await confirm(question)) return false;
+    await addShovel(vhost, name, value);
     setAdded(added + 1);
     onAdded();
+    return true;
   }
 
   if (!isAdministrator() && !(isPolicymaker() && hasVhost)) return null;
   return (
     <details class="new">
       <summary>{texts.title}</summary>
-      <FormCard title={texts.title} action={texts.add} onSave={add}>
-        {() => (
-          <div key={added}>
-            <div class="columns">
-              <Field name="name" label={texts.name} required maxLength={255} />
-              <VhostField value={vhost} onChange={setVhost} />
-            </div>
-            <EndFields end="src" />
-            <EndFields end="dest" />
-            <label class="check"><input type="checkbox" name="src-delete-after" value="queue-length" /> {texts.once}</label>
+      <Form name="new-shovel" class="card" title={texts.title} onSubmit={add}>
+        <div key={added}>
+          <div class="columns">
+            <NameField label={texts.name} />
+            <VhostField value={vhost} onChange={setVhost} />
           </div>
-        )}
-      </FormCard>
+          <EndFields end="src" />
+          <EndFields end="dest" />
+          <label class="check"><input type="checkbox" name="src-delete-after" value="queue-length" /> {texts.once}</label>
+        </div>
+        <Submit action={texts.add} done={texts.added} />
+      </Form>
     </details>
   );
 }

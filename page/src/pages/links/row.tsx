@@ -39,7 +39,9 @@ export function LinkRow({ link, onChange }: { link: Link; onChange: () => void }
         )}
       </td>
       <td class="n" data-label={columns.rate}>{formatRate(link.rate)}</td>
-      <td class="n" data-label={columns.lag}>{count(link.backlog === null && link.lag === 0 ? undefined : link.lag)}</td>
+      <td class="n" data-label={columns.lag}>
+        {link.backlog === null && link.lag === 0 ? <span title={texts.unknownLag}>{count(undefined)}</span> : count(link.lag)}
+      </td>
       <td class="n" data-label={columns.forwarded}>
         {count(link.forwarded)}
         {link.doubtful > 0 && <p class="hint" title={texts.doubtfulHint}>{texts.doubtful(count(link.doubtful))}</p>}

@@ -2,6 +2,7 @@
 import { topicTap } from "../../api/tap";
 import { LiveView } from "../../components/live-view";
 import { Tabs } from "../../components/tabs";
+import { VhostChoice } from "../../components/vhost-choice";
 import { useAccess } from "../../hooks/access";
 import { linkTo, route } from "../../state/router";
 import { t } from "../../i18n";
@@ -22,14 +23,7 @@ export function MqttPage() {
     <>
       <h1>{t.value.pages.mqtt}</h1>
       <div class="row">
-        {vhosts.length > 1 && (
-          <label>
-            {t.value.connection.vhost}{" "}
-            <select value={vhost} onChange={(event) => { location.hash = linkTo(["mqtt", tab], { vhost: event.currentTarget.value }); }}>
-              {vhosts.map((each) => <option key={each} value={each}>{each}</option>)}
-            </select>
-          </label>
-        )}
+        <VhostChoice vhost={vhost} linkOf={(other) => linkTo(["mqtt", tab], { vhost: other })} />
       </div>
       <Tabs
         label={texts.sections}

@@ -26,6 +26,8 @@ export interface Graph {
 
 /** At most so many bindings of a trace are drawn. */
 const TRACE_BINDINGS_MAX = 100;
+/** MQTT's filters take their messages from this exchange, without a binding. */
+const TOPIC_EXCHANGE = "amq.topic";
 
 /** The traced route is always included, even if the topology was truncated. */
 export function graphOf(topology: Topology, trace: RouteTrace | null, centre: Endpoint | null): Graph {
@@ -61,6 +63,9 @@ export function graphOf(topology: Topology, trace: RouteTrace | null, centre: En
   if (trace !== null) {
     node("exchange", trace.exchange, true);
     add(trace.bindings.slice(0, TRACE_BINDINGS_MAX), true);
+    for (const name of trace.subscribers.slice(0, TRACE_BINDINGS_MAX)) {
+      edge(node("exchange", TOPIC_EXCHANGE, true), node("queue", name, true), "MQTT", true);
+    }
     for (const { source, destination } of trace.alternates) {
       edge(node("exchange", source, true), node("exchange", destination, true), "", true, true);
     }

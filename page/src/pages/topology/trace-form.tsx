@@ -1,26 +1,33 @@
 /** The form for tracing a route. Its input goes into the URL, so that a trace can be shared. */
 import { DEFAULT } from "../../api/exchanges";
+import { Form } from "../../components/form";
+import { Submit } from "../../components/submit";
+import type { Values } from "../../hooks/form";
 import { route, setQuery } from "../../state/router";
-import { formValues } from "../../hooks/action";
 import { t } from "../../i18n";
 
-export function TraceForm() {
+export function TraceForm({ onAsk }: { onAsk: () => void }) {
   const texts = t.value.topology;
   const { via, exchange, key = "", headers = "" } = route.value.query;
+
+  async function ask(values: Values) {
+    setQuery(values);
+    onAsk();
+  }
+
   return (
     <details class="new" open={via !== undefined}>
       <summary>{texts.trace}</summary>
-      <form class="card" aria-label={texts.trace} onSubmit={(event) => setQuery(formValues(event))}>
+      <Form name="trace-route" class="card" label={texts.trace} onSubmit={ask}>
         <div class="fields">
-          <label>{t.value.bindings.exchange}<input name="via" required value={via ?? exchange ?? DEFAULT} /></label>
-          <label>{t.value.bindings.key}<input name="key" value={key} /></label>
-          <label>{texts.headers}<textarea name="headers" rows={1} placeholder="customer=anna" value={headers} /></label>
+          <label>{t.value.bindings.exchange}<input name="via" required defaultValue={via ?? exchange ?? DEFAULT} /></label>
+          <label>{t.value.bindings.key}<input name="key" defaultValue={key} /></label>
+          <label>{texts.headers}<textarea name="headers" rows={1} placeholder="customer=anna" defaultValue={headers} /></label>
         </div>
-        <div class="row">
-          <button type="submit" class="main">{texts.show}</button>
+        <Submit action={texts.show} class="main">
           {via !== undefined && <button type="button" onClick={() => setQuery({ via: "", key: "", headers: "" })}>{texts.hide}</button>}
-        </div>
-      </form>
+        </Submit>
+      </Form>
     </details>
   );
 }

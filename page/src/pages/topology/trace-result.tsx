@@ -1,20 +1,29 @@
-/** The queues that a traced message would reach. */
+/** Who would get a traced message, or why that cannot be said. */
 import type { RouteTrace } from "../../api/bindings";
-import { linkTo } from "../../state/router";
+import { ApiError } from "../../api/client";
+import { Receivers } from "../../components/receivers";
 import { t } from "../../i18n";
-import { count } from "../../i18n/format";
+import { errorMessage } from "../../i18n/error-message";
 
-const NAMED_MAX = 20;
+interface Props {
+  vhost: string;
+  exchange: string;
+  /** null: it has not come yet. */
+  answer: RouteTrace | Error | null;
+}
 
-export function TraceResult({ vhost, trace }: { vhost: string; trace: RouteTrace }) {
+export function TraceResult({ vhost, exchange, answer }: Props) {
   const texts = t.value.topology;
-  if (trace.queue_count === 0) return <p role="status" class="stale">{texts.lost}</p>;
-  const others = trace.queue_count - NAMED_MAX;
+  if (answer === null) return <p role="status">{t.value.loading}</p>;
+  if (answer instanceof Error) {
+    const isMissing = answer instanceof ApiError && answer.status === 404;
+    return <p role="alert" class="stale">{isMissing ? texts.noExchange(exchange) : errorMessage(answer)}</p>;
+  }
+  const { queues, queue_count: queueCount, mqtt_nodes: mqttNodes } = answer;
+  if (queueCount + mqttNodes.length === 0) return <p role="status" class="stale">{texts.lost}</p>;
   return (
-    <p role="status" class="outcome">
-      {trace.random ? texts.random : texts.reached}{" "}
-      {trace.queues.slice(0, NAMED_MAX).map((name) => <a key={name} href={linkTo(["queues", vhost, name])}>{name}</a>)}
-      {others > 0 && texts.others(count(others))}
+    <p role="status">
+      {answer.random ? texts.random : texts.reached} <Receivers vhost={vhost} queues={queues} queueCount={queueCount} mqttNodes={mqttNodes} />
     </p>
   );
 }
