@@ -6,10 +6,11 @@ import "./browser-stubs";
 const { parseHeaders, propertiesOf } = await import("../src/components/publish/properties");
 
 test("headers keep the types of JSON, and all else is text", () => {
-  const lines = 'customer=anna\n x-delay = 5000 \n\nnote="7"\nsum=a=b\nfast=true\nid=12345678901234567890';
+  const lines = 'customer=anna\n x-delay = 5000 \n\nnote="7"\nsum=a=b\nfast=true\nversion=1.10';
   assert.deepEqual(parseHeaders(lines), {
-    customer: "anna", "x-delay": 5000, note: "7", sum: "a=b", fast: true, id: "12345678901234567890",
+    customer: "anna", "x-delay": 5000, note: "7", sum: "a=b", fast: true, version: "1.10",
   });
+  assert.equal(String(parseHeaders("ids=[1234567890123456789]")["ids"]), "1234567890123456789");
 });
 
 test("a line that is no header is refused, and so is a name that comes twice", () => {

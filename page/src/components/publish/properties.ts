@@ -1,4 +1,5 @@
 /** Parses the publish form into headers and properties. */
+import { parseJson } from "../../api/json";
 import { t } from "../../i18n";
 
 /** The string properties. */
@@ -35,8 +36,8 @@ export function propertiesOf(form: FormData): Record<string, unknown> {
 
 function valueOf(text: string): unknown {
   try {
-    const value: unknown = JSON.parse(text);
-    // A long number would lose precision.
+    const value = parseJson(text);
+    // Such as 1.10 or 1e3, which would not arrive as it was typed.
     return typeof value === "number" && String(value) !== text ? text : value;
   } catch {
     return text;
