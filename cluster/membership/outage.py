@@ -2,6 +2,9 @@
 
 Alarms, notes, moves and refusals all take this advice from here, so that none recommends what cannot work. A drain or
 a replacement is itself committed by each group, so without a group's majority only a recovery helps.
+
+A node that reaches no majority cannot tell whether the others are down, or serve without it. A recovery would then
+make a second cluster, so such a node never recommends that command.
 """
 
 import re
@@ -13,6 +16,7 @@ from cluster.membership.manager import MembershipManager
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
+from cluster.types import METADATA_GROUP
 
 GROUPS_NAMED_MAX = 8
 _POD_NAME = re.compile(r"(.+)-([0-9]{1,4})")
@@ -42,6 +46,7 @@ class Outage:
         self._groups = groups
         self._link_refusals = refusals or {}
         self._reports_health = detector.reports_health
+        self._has_majority = detector.has_majority(groups[METADATA_GROUP].configuration.voters)
         self.down = [node for node in roster.members if not membership.lifecycle.is_running(node)]
         absent = {
             *self.down,
@@ -103,6 +108,8 @@ class Outage:
         return len(self.stopped[gid]) == 1
 
     def _recover_advice(self, lost: Iterable[int]) -> str:
+        if not self._has_majority:
+            return "follow docs/operations/recovery.md; ask the others first: they may be serving without this node"
         return f"run `warren recover --lost {','.join(self._names(lost))}`, which can lose confirmed messages"
 
     def _replace(self) -> str:

@@ -39,7 +39,6 @@ def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Pat
     "node/runtime/removal.py: undrain {}",
     "cluster/recovery/plan.py: drain {}",
     "cluster/membership/outage.py: drain {}",
-    "cluster/membership/outage.py: recover --lost {}",
     "node/management/alarms/members.py: replicas {}",
     "node/management/doctor/machines.py: status",
     "node/management/administration.py: status",
@@ -72,10 +71,26 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     third.kill()
     alarm = operator.await_alarm("no_majority", having="n2,n3")
     assert "majority" in operator.follow(operator.fail("replicas 2"), "status", succeeds=None)
-    operator.follow(alarm, "recover", "--yes")
+    assert "docs/operations/recovery.md" in alarm
+    operator.run("warren recover --lost n2,n3 --yes")
     operator.await_end("no_majority")
     operator.follow(operator.await_alarm("few_replicas"), "replicas")
     operator.await_end("few_replicas")
+
+
+@pytest.mark.long
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
+@follows("cluster/membership/outage.py: recover --lost {}")
+def test_only_replica_of_a_shard_is_lost(operator: Operator) -> None:
+    cluster = operator.cluster
+    operator.run("warren replicas 1")
+    cluster.wait_settled()
+    victim = next(node for node in map(cluster.wait_leader, (1, 2)) if node is not cluster.nodes[0])
+    victim.kill()
+    operator.follow(operator.await_alarm("nodes_down"), "recover", "--yes")
+    operator.await_end("nodes_down")
+    cluster.forget(victim)
 
 
 @pytest.mark.long

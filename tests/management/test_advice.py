@@ -165,7 +165,12 @@ def test_move_of_a_queue_waits_for_a_node() -> None:
     watched.run_until(lambda: record_of(cluster).group == move["shard"])
 
 
-@pytest.mark.parametrize("remedy", [start, give_up])
+def follow_manual(watched: Watched, text: str) -> None:
+    assert "docs/operations/recovery.md" in text
+    recover(watched.cluster, 1, *[f"n{node}" for node in named_after("start", text)])
+
+
+@pytest.mark.parametrize("remedy", [start, follow_manual])
 def test_majority_is_down(remedy: Remedy) -> None:
     watched = Watched(3)
     watched.cluster.crash(2)
@@ -173,6 +178,15 @@ def test_majority_is_down(remedy: Remedy) -> None:
     with watched.advice_of("no_majority") as text:
         remedy(watched, text)
     assert_well(watched)
+
+
+def test_node_that_is_cut_off_does_not_recommend_a_recovery() -> None:
+    """The others serve, so it would make a second cluster."""
+    watched = Watched(3)
+    watched.cluster.world.isolate(1)
+    watched.run_until(lambda: {"no_majority", "no_leader"} <= watched.alarms(1).keys())
+    assert "may be serving without this node" in watched.alarms(1)["no_majority"]
+    assert "warren recover" not in str(watched.status(1).status())
 
 
 def test_nodes_that_run_and_refuse_are_neither_to_be_started_nor_given_up() -> None:
