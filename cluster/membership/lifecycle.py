@@ -174,7 +174,7 @@ class Lifecycle:
         return node == self._node or node in detector.contacts or bool(detector.find_relay_to(node))
 
     def silent_ms(self, node: int, now_ms: int) -> int:
-        """At most the time for which this process has run without a pause."""
+        """Without the time before this process began, and without its pauses."""
         return 0 if self.is_running(node) else now_ms - self._peers[node].alive_ms
 
     def unfit_members(self) -> dict[int, str]:

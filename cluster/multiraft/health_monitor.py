@@ -115,7 +115,9 @@ class HealthMonitor:
         self.availability.resume(now_ms)
         self.update()
         for peer in self.detector.peers.values():
-            peer.heard_ms = peer.alive_ms = now_ms
+            peer.heard_ms = now_ms
+            # The silence before the pause still counts, or a node that pauses often would never find a peer dead.
+            peer.alive_ms = min(peer.alive_ms + pause_ms, now_ms)
         for proxy in self._transients.proxies.values():
             proxy.progress_ms = now_ms
 

@@ -200,3 +200,16 @@ def test_alarm_about_voters_that_fail_together(hosts: str, zones: str, alarm: st
     watched.run(3_000)
     watched.settle()
     assert watched.alarms() == ({"placement": f"{alarm}: add a node on another host"} if alarm else {})
+
+
+def test_pauses_of_a_busy_node_do_not_hide_a_dead_one() -> None:
+    watched = Watched(3)
+    world = watched.cluster.world
+    watched.cluster.crash(3)
+    for _ in range(4):
+        watched.run(5_000)
+        world.pause(1)
+        world.run(until_ms=world.now_ms + 2_000)
+        world.resume(1)
+    watched.run(3_000)
+    assert watched.alarms(1)["nodes_down"].startswith("n3 is down")
