@@ -26,16 +26,19 @@ SEARCHED_BYTES_MAX: Final = 16 << 20
 PAGE_BYTES_MIN: Final = 8 << 10
 ABOVE_ALL_IDS: Final = 1 << 64
 """Above all ids."""
+BROKER_ACTOR: Final = "(broker)"
+"""Stands for the user in what the broker has done by itself."""
 
 
 class AuditFilter(NamedTuple):
-    """`exact`: by field, the value that it must have. `text` is in lower case."""
+    """`exact`: by field, the value that it must have. `text` and `actor` are in lower case."""
 
     exact: dict[str, str]
     text: str
     since_ms: int
     until_ms: int
     includes_temporary: bool
+    actor: str = ""
 
     def matches(self, record: Record) -> bool:
         view = record.get("before") or record.get("after") or {}
@@ -48,8 +51,18 @@ class AuditFilter(NamedTuple):
                 value in names if field == "name" else value == record.get(field)
                 for field, value in self.exact.items()
             )
-            and (not self.text or self.text in json.dumps([*record.values()], ensure_ascii=False).lower())
+            and self.matches_actor(record.get("user"))
+            and (not self.text or self._matches_text(record))
         )
+
+    def matches_actor(self, user: str | None) -> bool:
+        return self.actor in (user or BROKER_ACTOR).lower()
+
+    def _matches_text(self, record: Record) -> bool:
+        values = json.dumps([record.get("user") or BROKER_ACTOR, *record.values()], ensure_ascii=False)
+        # The values have their quotes and backslashes escaped.
+        escaped = json.dumps(self.text, ensure_ascii=False)[1:-1]
+        return any(each in values.lower() for each in (self.text, escaped))
 
     async def select(self, lines: Iterable[str], before: int, count: int) -> list[Record]:
         """The first matches among records in JSON whose ids are below `before`."""
@@ -102,16 +115,19 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     next_id = max([part.next_id for part in parts], default=0)
     records = _newest_records(records + [record for part in parts for record in part.records], next_id)
     is_complete = not unreachable and all(part.is_complete for part in parts)
-    return SearchResult(
-        records[:count], records[count - 1]["id"] if len(records) > count else next_id, is_complete
-    )
+    if len(records) > count:
+        next_id = records[count - 1]["id"]
+    # A node of release 1.2 ignores `actor`.
+    matches = [each for each in records[:count] if wanted.matches_actor(each.get("user"))]
+    return SearchResult(matches, next_id, is_complete)
 
 
 def displaced_ms_by_user(view: NodeView, wanted: AuditFilter) -> dict[str, int]:
     """The users whose displaced records might have matched, each with the time of the last. "" is the broker."""
     user, found = wanted.exact.get("user"), dict[str, int]()
     for section in view.metadata.audit.outboxes.sections.values():
-        is_wanted = user is None or section.user in (user, OTHER_USERS)
+        is_named = user in (None, section.user) and wanted.matches_actor(section.user)
+        is_wanted = is_named or section.user == OTHER_USERS
         if is_wanted and section.displaced_ms >= max(wanted.since_ms, 1):
             found[section.user] = max(found.get(section.user, 0), section.displaced_ms)
     return found

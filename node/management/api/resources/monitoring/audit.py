@@ -29,6 +29,7 @@ class AuditParams(Model):
     since_ms: LongCount = 0
     until_ms: LongCount = 0
     user: str = ""
+    actor: str = Field("", description="A part of the user's name, in any case. The broker is `(broker)`.")
     vhost: str = ""
     kind: str = Field("", description="Such as queue, binding, policy or user.")
     action: str = Field("", description="Such as created, changed, deleted or purged.")
@@ -58,6 +59,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
             max(params.since_ms, view.cluster_ms() - view.options.audit_age_s_max * 1000),
             params.until_ms or ABOVE_ALL_IDS,
             params.temporary,
+            params.actor.lower(),
         )
         found = await search(request.node.stats, wanted, int(params.cursor or ABOVE_ALL_IDS), params.count)
         return {

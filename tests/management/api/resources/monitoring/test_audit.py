@@ -263,3 +263,13 @@ def test_only_an_administrator_reads_it(api: ApiDriver) -> None:
     assert api("GET", "audit", user="mona").status == 401
     for query in ("count=0", "count=1001", "cursor=x", "since_ms=-1"):
         assert api("GET", f"audit?{query}").status == 400
+
+
+def test_actor_is_found_by_a_part_of_the_name_in_any_case(api: ApiDriver) -> None:
+    api.add_user("Anna.Berg", "administrator")
+    assert api("PUT", "vhosts/say%22hi", user="Anna.Berg").status == 201
+    assert set(found(api, "actor=a.BERG", "user")) == {"Anna.Berg"}
+    assert found(api, "user=a.BERG") == []
+    for query in ("actor=(broker)", "text=(Broker)"):
+        assert set(found(api, query, "user")) == {None}
+    assert 'say"hi' in found(api, "text=y%22h", "name")
