@@ -1,8 +1,8 @@
 """All that management does to its own node directly. What it commits in a group goes through administration.py."""
 
 import asyncio
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -22,6 +22,8 @@ LEAVE_LAST_MS_MAX = 10_000
 """How long it waits for nodes that have only their clients left. They may be waiting for this node in turn."""
 LINGER_S = 1.0
 """After the answer: other commands poll too, and one may run in this node's container."""
+STREAM_NOTICE_S = 5.0
+"""Within this time, an event stream of `/api/watch` sends a change of the node's health."""
 
 
 class NodeActions:
@@ -58,7 +60,7 @@ class NodeActions:
 
 
 class DrainWatch:
-    """Lets `warren drain` learn its outcome from a node that is itself being drained.
+    """Lets `warren drain` and the management page learn the outcome from a node that is itself being drained.
 
     Such a node ends once it is removed, and to the command that looks like a crash. So while a command polls it, the
     node leaves after the others that the command waits for, and ends only when it has answered once more.
@@ -70,6 +72,16 @@ class DrainWatch:
         self._poll_timer: asyncio.TimerHandle | None = None
         self._leaves_last_until_ms = 0
         self._removal_reported = asyncio.Event()
+        self._stream_count = 0
+
+    @contextmanager
+    def streaming(self) -> Iterator[None]:
+        """Around an event stream, whose reader shall learn that this node has left."""
+        self._stream_count += 1
+        try:
+            yield
+        finally:
+            self._stream_count -= 1
 
     def note_poll(self, draining: Collection[int]) -> None:
         """A command that waits for the removal of these members is told the present roster."""
@@ -95,6 +107,8 @@ class DrainWatch:
 
     async def wait_until_answered(self) -> None:
         """Call this before the HTTP port closes."""
+        if self._stream_count and self._membership.member is None:
+            await asyncio.sleep(STREAM_NOTICE_S)
         if self._poll_timer is not None and self._membership.member is None:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._removal_reported.wait(), POLL_TIMEOUT_S)

@@ -11,6 +11,11 @@ from node.session.pending_requests import Args, NoReply, PendingRequests, Script
 
 NO_QUORUM_TEXT: Final = "no quorum responded; the change may still be applied"
 CUT_OFF_TEXT: Final = "this node was cut off from the others; check whether the change was applied"
+LOOK_TEXTS: Final = {
+    NO_QUORUM_TEXT: "no quorum responded",
+    CUT_OFF_TEXT: "this node was cut off from the others",
+}
+"""The same causes, for a request that changes nothing."""
 
 
 def run_script(

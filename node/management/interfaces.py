@@ -235,6 +235,9 @@ class StatusSource(Protocol):
     def status(self) -> NodeStatus:
         """Everything but the queues, as far as this node knows it."""
 
+    def alarms(self) -> list[AlarmStatus]:
+        """Those of `status`, which costs more."""
+
     async def update_copied(self) -> None:
         """Ask the nodes how much they have copied for the moves in flight, so that `status` shows it."""
 

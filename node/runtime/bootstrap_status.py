@@ -66,6 +66,9 @@ class BootstrapStatus:
     ) -> tuple[list[QueueStatus], int]:
         return [], 0
 
+    def alarms(self) -> list[AlarmStatus]:
+        return self.status().alarms
+
     def unready_reason(self) -> str:
         return self._waiting_reason
 

@@ -51,6 +51,9 @@ class FakeStatusSource:
     def status(self) -> NodeStatus:
         return STATUS
 
+    def alarms(self) -> list[AlarmStatus]:
+        return STATUS.alarms
+
     async def update_copied(self) -> None:
         pass
 

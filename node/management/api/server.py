@@ -57,8 +57,10 @@ from node.management.api.responses.json_writer import (
 from node.management.api.responses.pagination import Listing, is_unpaginated, select_columns
 from node.management.api.responses.response_budget import SMALL_BYTES_MAX, Claim, ResponseBudget
 from node.management.api.responses.server_sent_events import stream_events
+from node.management.awaiting import LOOK_TEXTS
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
+from node.management.view.health import HAS_LEFT_TEXT
 from node.session.access.remote_grant import UNANSWERED_SUFFIX
 from node.session.access.token_scopes import TryLater
 
@@ -67,6 +69,8 @@ LIFT_TIME_LIMIT_KEY: Final = web.AppKey[Callable[[web.Request], None]]("untimed"
 """Lets a client send and read at any pace: an administrator's definitions or backup may cross a slow link."""
 COMMON_PARAMETERS: Final = ("encoded", "columns")
 """The query parameters that every request takes."""
+LOOKING_PARTS: Final = frozenset({"dry-run", "route", "tap"})
+"""A resource with one of these in its path changes nothing, whatever its method."""
 NEEDS_TLS_TEXT: Final = (
     "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
     "use the port of the setting https, or a proxy that sends X-Forwarded-Proto: https"
@@ -170,7 +174,8 @@ class Api:
         result = await self._call_handler(resource, request)
         if isinstance(result, EventStream):
             poll = partial(self._poll, http, request, result.paths)
-            return await stream_events(http, poll, self._health)
+            with self._node.actions.drain_watch.streaming():
+                return await stream_events(http, poll, self._health)
         if isinstance(result, ByteStream):
             http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
             return await write_stream(http, result)
@@ -193,12 +198,20 @@ class Api:
         return response
 
     async def _call_handler(self, resource: Resource, request: ApiRequest) -> Result:
-        await request.load_vhost_access()
-        if version := resource.required_versions.get(request.method):
-            await request.require(version)
-        with suppress(QueueMovedError):
+        # `warren drain` asks for the cluster until it sees that the node is gone.
+        if request.view.health.has_left and "draining" not in request.query:
+            raise errors.ApiError(503, "left", HAS_LEFT_TEXT)
+        try:
+            await request.load_vhost_access()
+            if version := resource.required_versions.get(request.method):
+                await request.require(version)
+            with suppress(QueueMovedError):
+                return await self._call_once(resource, request)
             return await self._call_once(resource, request)
-        return await self._call_once(resource, request)
+        except UnansweredError as error:
+            if _is_look(resource, request) and str(error) in LOOK_TEXTS:
+                raise UnansweredError(LOOK_TEXTS[str(error)]) from None
+            raise
 
     async def _call_once(self, resource: Resource, request: ApiRequest) -> Result:
         handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
@@ -214,9 +227,11 @@ class Api:
         return result
 
     def _health(self) -> object:
-        """The peers in reach, and the leader of each group."""
+        """What a stream must send at once: the peers in reach, the leader of each group, and this node's alarms."""
         view = self._node.view
-        return set(view.health.contacts()), [group.leader for group in view.cluster.groups.values()]
+        leaders = [group.leader for group in view.cluster.groups.values()]
+        alarms = [each.name for each in self._node.status.alarms()]
+        return set(view.health.contacts()), leaders, alarms, view.health.has_left
 
     async def _poll(
         self, http: web.Request, request: ApiRequest, paths: Sequence[str]
@@ -321,6 +336,13 @@ def _path_segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
     for _ in range(2 if query.get("encoded") == "twice" else 1):
         parts = [unquote(part, errors="surrogateescape") for part in parts]
     return parts[:-1] if len(parts) > 1 and not parts[-1] else parts
+
+
+def _is_look(resource: Resource, request: ApiRequest) -> bool:
+    """Whether a request changes nothing."""
+    body = request.content if isinstance(request.content, dict) else {}
+    is_dry_run = request.query.get("dry_run") == "true" or body.get("dry_run") is True
+    return request.method == "GET" or is_dry_run or not LOOKING_PARTS.isdisjoint(resource.parts)
 
 
 async def _list_response(listing: Listing[Any], query: Mapping[str, str], claim: Claim) -> web.Response:

@@ -27,6 +27,7 @@ from node.management.interfaces import StatusSource, UnansweredError
 from node.management.memory_holders import without_other_vhosts
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, ScrapeHandlers
 from node.management.partial_results import check_shards_reachable
+from node.management.view.health import HAS_LEFT_TEXT
 from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
@@ -340,6 +341,8 @@ class _StatusHandlers:
         self._managed = managed
 
     async def status(self, request: web.Request) -> web.Response:
+        if self._managed is not None and self._managed.view.health.has_left:
+            return web.Response(status=503, text=f"{HAS_LEFT_TEXT}\n")
         try:
             start = int(request.query.get("start", "0"))
             count = int(request.query.get("queues", str(STATUS_QUEUES_DEFAULT)))

@@ -17,6 +17,7 @@ LINK_GRACE_MS = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
 REPORT_AGE_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""
+HAS_LEFT_TEXT = "this node has left the cluster: use another node"
 
 
 class ClusterHealth:
@@ -87,6 +88,11 @@ class ClusterHealth:
         """False while this node joins, and once it is removed: then it lacks leaders and data as a matter of course."""
         member = self._membership.member
         return member is not None and member.state is not State.JOINING
+
+    @property
+    def has_left(self) -> bool:
+        """Whether this node is removed. It then has no links, so all that it could say of the others would be wrong."""
+        return self._host.roster.has_removed(self._host.node)
 
     def outage(self, *, with_refusals: bool = True) -> Outage:
         refusals = self._link_refusals() if with_refusals else None

@@ -7,6 +7,9 @@ from dataclasses import replace
 import pytest
 
 from node.management.api import request
+from node.management.awaiting import NO_QUORUM_TEXT
+from node.management.interfaces import UnansweredError
+from node.management.view.health import ClusterHealth
 from node.net.listener import Listener
 from tests.management.api.client import ApiDriver
 
@@ -51,6 +54,35 @@ def test_unauthorized_user_gets_401(api: ApiDriver, user: str, method: str, path
     answer = api(method, path, user=user)
     assert (answer.status, answer.json) == (401, {"error": "not_authorised", "reason": reason})
     assert "WWW-Authenticate" not in answer.headers
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "reason"),
+    [
+        ("PUT", "queues/%2F/q", "no quorum responded; the change may still be applied"),
+        ("POST", "exchanges/%2F/amq.topic/tap", "no quorum responded"),
+    ],
+)
+def test_request_without_quorum_speaks_of_a_change_only_if_it_is_one(
+    monkeypatch: pytest.MonkeyPatch, method: str, path: str, reason: str
+) -> None:
+    async def time_out(_request: request.ApiRequest) -> None:
+        raise UnansweredError(NO_QUORUM_TEXT)
+
+    monkeypatch.setattr(request.ApiRequest, "load_vhost_access", time_out)
+    api_client = ApiDriver()
+    assert api_client(method, path, {}).json["reason"] == reason
+    assert api_client("GET", "queues").json["reason"] == "no quorum responded"
+
+
+def test_node_that_has_left_says_only_that(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It has no links, so all the others would seem to be down. Only a command that drains it still gets an answer."""
+    api_client = ApiDriver()
+    monkeypatch.setattr(ClusterHealth, "has_left", True)
+    for path in ("overview", "nodes", "cluster", "doctor"):
+        answer = api_client("GET", path)
+        assert (answer.status, answer.json["error"]) == (503, "left")
+    assert api_client("GET", "cluster?draining=1").status == 200
 
 
 def test_login_without_quorum_gets_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
