@@ -23,7 +23,7 @@ const PAGES = {
   "mqtt-live": ["mqtt/live?filter=store/%23", /Messages: \d\d/],
   "mqtt-sessions": ["mqtt/sessions", "van-7"],
   trace: ["trace?id=orders-4700", "Timeline"],
-  audit: ["audit?user=anna", "coupons"],
+  audit: ["audit?actor=anna", "coupons"],
   nodes: ["nodes", "All replicas are up."],
   node: ["nodes/n2", "the program"],
   log: ["log?area=changes", "'guest'"],

@@ -1,7 +1,7 @@
 /** The logs of the nodes can be read in the page. integration/page/test_page_log.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, openAndLogIn, page, problems } from "./harness";
+import { api, checkPage, openAndLogIn, page, problems, visit } from "./harness";
 
 /** A name that somebody has given a virtual host. */
 const SCRIPT = "<img src=x onerror=alert(3)>";
@@ -37,7 +37,36 @@ test("lines are found by their text, level, area and node", async () => {
   await page.getByText("No lines found.").waitFor();
 });
 
+test("log levels are shown, and a change reaches the nodes", async () => {
+  await visit("#/log?area=logins");
+  await page.getByRole("button", { name: "Log levels" }).click();
+  const form = page.getByRole("form", { name: "Log levels" });
+  await form.locator("[name=logins]").selectOption("debug");
+  await form.getByRole("button", { name: "Save" }).click();
+  await form.getByText("Saved.").waitFor();
+  assert.deepEqual((await api("GET", "global-parameters/log_levels")).value, { logins: "debug" });
+  await lines().filter({ hasText: "debug" }).first().waitFor();
+  await api("PUT", "global-parameters/log_levels", { value: { tls: "error" } });
+  await form.locator("[name=tls] :checked", { hasText: "error" }).waitFor({ state: "attached" });
+  assert.equal(await form.locator("[name=logins]").inputValue(), "");
+  await checkPage("log-levels");
+});
+
+test("the audit log finds a part of a user's name, another letter case, and the broker", async () => {
+  const authors = page.locator("ol.audit summary strong");
+  for (const [box, text, author] of [["User", "UES", "guest"], ["User", "(broker)", "(broker)"], ["Search the changes", "(Broker)", "(broker)"]] as const) {
+    await visit("#/audit");
+    await page.getByRole("searchbox", { name: box }).fill(text);
+    await page.getByText(/^As of /).waitFor();
+    await authors.filter({ hasNotText: author }).first().waitFor({ state: "detached" });
+    await authors.filter({ hasText: author }).first().waitFor();
+  }
+  await checkPage("audit-search");
+});
+
 test("a name in the log is only a text", async () => {
+  await visit("#/log?text=onerror");
+  await lines().filter({ hasText: SCRIPT }).first().waitFor();
   assert.equal(await page.locator("img").count(), 0);
   assert.deepEqual(problems, []);
 });

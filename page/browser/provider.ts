@@ -24,6 +24,8 @@ const USUAL = {
   lifeS: 3600,
   hasRefreshTokens: true,
   isDown: false,
+  /** Requests for this path get no answer. */
+  hangsAt: "",
 };
 
 /** How the provider behaves. A test may change it. */
@@ -37,6 +39,7 @@ export async function startProvider(clients: ClientMetadata[]): Promise<{ provid
   const provider = makeProvider(clients);
   const answer = provider.callback();
   const server = createServer({ cert: readFileSync(CERTIFICATE), key: readFileSync(KEY) }, (request, response) => {
+    if (request.url === behaviour.hangsAt) return;
     if (behaviour.isDown) response.writeHead(503).end();
     else if (request.url?.startsWith("/interaction/")) void interact(provider, request, response);
     else void answer(request, response);

@@ -1,6 +1,7 @@
 /** An administrator sees why no queue moves, watches two that do, and stops one. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { acts } from "./forms/contract";
 import { checkPage, control, openAndLogIn, page, problems } from "./harness";
 
 const move = (queue: string) => page.getByRole("list", { name: "Moves" }).getByRole("listitem").filter({ hasText: queue });
@@ -11,16 +12,23 @@ test("a cluster at rest says why", async () => {
   await checkPage("no-moves");
 });
 
-test("a move shows its progress and what it waits for, and can be stopped", async () => {
+test("a move shows its progress and what it waits for", async () => {
   await control("kill n3");
   await control("move invoices");
   await move("invoices").getByText(/^Waiting because .* n3/).waitFor();
   await control("move orders");
   await move("orders").getByText(/^[1-9]\d*%, .* copied/).waitFor();
   await checkPage("queue-moves");
-  await page.getByRole("button", { name: "Stop move of invoices" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Stop move" }).click();
-  await move("invoices").waitFor({ state: "detached" });
+});
+
+acts({
+  name: "stop-move",
+  open: async () => move("invoices"),
+  asks: true,
+  check: async () => {
+    await move("invoices").waitFor({ state: "detached" });
+    await move("orders").waitFor();
+  },
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

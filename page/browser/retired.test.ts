@@ -1,6 +1,7 @@
 /** An administrator looks at a retired primary, and forgets one of its standbys. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { acts } from "./forms/contract";
 import { checkPage, openAndLogIn, page, problems } from "./harness";
 
 const row = (name: string) => page.getByRole("region", { name: "Standbys" }).getByRole("row").filter({ hasText: name });
@@ -13,10 +14,14 @@ test("a banner names the successor, and the standbys have their ages", async () 
   await checkPage("retired");
 });
 
-test("a standby can be forgotten", async () => {
-  await page.getByRole("button", { name: "Forget south" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Forget" }).click();
-  await row("south").waitFor({ state: "detached" });
+acts({
+  name: "forget-standby",
+  open: async () => row("south"),
+  asks: true,
+  check: async () => {
+    await row("south").waitFor({ state: "detached" });
+    await row("west").waitFor();
+  },
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

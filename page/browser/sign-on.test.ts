@@ -186,6 +186,28 @@ test("a login outlasts an outage of the provider, but not the end of its grant",
   await userButton().waitFor();
 });
 
+test("a provider that hangs ends a login with its cause, and the next one works", async () => {
+  behaviour.hangsAt = "/token";
+  await signIn(PAGE);
+  await page.getByText("Loading …").waitFor();
+  await expectRefusal(/\/token does not answer in \d+ s/);
+  behaviour.hangsAt = "";
+  await signOnButton().click();
+  await userButton().waitFor();
+});
+
+test("while a provider hangs at a renewal the page says that it is stale, and then goes on", async () => {
+  behaviour.lifeS = SHORT_LIFE_S;
+  await signIn(PAGE);
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  behaviour.hangsAt = "/token";
+  const notice = page.locator(".page-status .stale");
+  await notice.getByText(/^Last updated .*\/token does not answer/).waitFor();
+  behaviour.hangsAt = "";
+  await notice.waitFor({ state: "detached" });
+  await userButton().waitFor();
+});
+
 test("without a refresh token, the page says what to change", async () => {
   Object.assign(behaviour, { lifeS: SHORT_LIFE_S, hasRefreshTokens: false });
   await signIn(PAGE);

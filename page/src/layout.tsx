@@ -1,4 +1,5 @@
 /** The frame around every page, and the routing from the URL to a page. */
+import { useRef } from "preact/hooks";
 import { ApiError } from "./api/client";
 import { loadOverview, type ClusterOverview } from "./api/overview";
 import { Alarms } from "./components/alarms";
@@ -45,15 +46,20 @@ export function Layout() {
   const alarms = overview.value && alarmsOf(overview.value, t.value.alarms);
   const page = pageFor(path, hasMqtt, overview.value);
   // The overview is asked for again and again, so the page follows a promotion.
-  const isStandby = overview.error instanceof ApiError && overview.error.kind === "standby";
+  const isStandby = isRefusedAs("standby", overview.error);
+  // Such a node soon stops, so this holds until a node answers again.
+  const hasLeft = useRef(false);
+  hasLeft.current = overview.error !== null && (hasLeft.current || isRefusedAs("left", overview.error));
   return (
     <OwnPermissions.Provider value={permissions}>
       <a class="skip" href="#main" onClick={focusMain}>{t.value.skip}</a>
       <Header cluster={overview.value?.cluster_name ?? ""} hasMqtt={hasMqtt} isStandby={isStandby} />
-      <main id="main" tabIndex={-1}>
+      <main id="main" tabIndex={-1} class={hasLeft.current ? "has-left" : ""}>
         {isStandby ? <StandbyPage /> : (
           <>
-            <LoadStatus of={overview} />
+            <div class="page-status">
+              {hasLeft.current ? <div role="status"><h1>{t.value.hasLeft.title}</h1><p>{t.value.hasLeft.advice}</p></div> : <LoadStatus of={overview} />}
+            </div>
             {overview.value?.retirement && <RetirementBanner of={overview.value.retirement} />}
             {hasNoVhost && <p class="stale">{t.value.noVhost}</p>}
             {page !== null && alarms !== null && <Alarms alarms={alarms} isExpanded={false} />}
@@ -65,6 +71,10 @@ export function Layout() {
       {pendingQuestion.value && <ConfirmDialog of={pendingQuestion.value} />}
     </OwnPermissions.Provider>
   );
+}
+
+function isRefusedAs(kind: string, error: Error | null): boolean {
+  return error instanceof ApiError && error.kind === kind;
 }
 
 /** null: the overview. */

@@ -45,6 +45,6 @@ export interface AuditPage {
 
 /** `page` is the `next` of the page before. */
 export function loadAudit(filters: Filters, count: number, signal: AbortSignal): Promise<AuditPage> {
-  const { text, user, kind, action, vhost, name, temporary, until_ms, page: cursor } = filters;
-  return request(["audit"], { query: { text, user, kind, action, vhost, name, temporary, until_ms, cursor, count }, signal });
+  const { text, actor, kind, action, vhost, name, temporary, until_ms, page: cursor } = filters;
+  return request(["audit"], { query: { text, actor, kind, action, vhost, name, temporary, until_ms, cursor, count }, signal });
 }

@@ -1,12 +1,21 @@
 /** The client of the node's public HTTP API. Every request of the page goes through this file. */
 import { parseJson } from "./json";
 import { cachedResponse, type WatchResponse } from "./response-cache";
+import { withTimeLimit } from "./time-limit";
 import { awaitLogin, expire, login as currentLogin, renewOrExpire } from "../state/session";
 
-/** Longer than a node lets a request wait for the provider. */
-const SIGN_ON_TIMEOUT_MS = 40_000;
+/** Longer than a node lets a request wait for a quorum, or for the provider of single sign-on. */
+const LOOK_MS_MAX = 60_000;
+/** For a change or a download, which may be large. Any request ends sooner if the node falls silent. */
+const TRANSFER_MS_MAX = 3_600_000;
+/** A proxy answers with these when it has lost the node. */
+const GATEWAY_STATUSES = [502, 504];
 
-/** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name, `kind` is the answer's `error`. */
+/**
+ * An error response, or status 0 if none has come. `fields` has validation errors by field name.
+ *
+ * `kind` is the answer's `error`. Without an answer it is "uncertain" for a change, and else "timeout" or empty.
+ */
 export class ApiError extends Error {
   constructor(readonly status: number, reason: string, readonly fields: Readonly<Record<string, string>> = {}, readonly kind = "") {
     super(reason);
@@ -18,6 +27,7 @@ export interface RequestOptions {
   query?: Record<string, string | number | undefined>;
   /** A Blob or a form is sent as it is, anything else as JSON. */
   body?: unknown;
+  /** Only a look can be cancelled, so a request that has one is taken to change nothing. */
   signal?: AbortSignal | undefined;
   /** Change the object only if it still has this `etag`. Otherwise the error has the kind "conflict". */
   ifMatch?: string;
@@ -45,9 +55,10 @@ async function requestResponse(path: readonly string[], options: RequestOptions)
   const cached = options.method === undefined ? cachedResponse(apiUrl(path, options.query), options.signal) : undefined;
   if (cached !== undefined) {
     if (cached.status < 400) return cached;
-    throw new ApiError(cached.status, String((cached.body as { reason?: unknown } | null)?.reason));
+    const { error, reason } = (cached.body ?? {}) as { error?: string; reason?: string };
+    throw new ApiError(cached.status, String(reason), {}, error);
   }
-  const response = await fetchResponse(path, options);
+  const response = await fetchResponse(path, options, isLook(path, options) && !(options.body instanceof Blob) ? LOOK_MS_MAX : TRANSFER_MS_MAX);
   const { status, headers } = response;
   return { status, body: status === 200 ? parseJson(await response.text()) : null, etag: headers.get("ETag") ?? undefined };
 }
@@ -56,13 +67,19 @@ async function requestResponse(path: readonly string[], options: RequestOptions)
  * The raw response. Throws ApiError on an error status.
  *
  * A request that is rejected for an expired login had no effect, so it is retried after a renewal or the next login.
+ *
+ * @param totalMs null: the body is a stream, and the caller limits its time.
  */
-export async function fetchResponse(path: readonly string[], options: RequestOptions = {}): Promise<Response> {
+export async function fetchResponse(path: readonly string[], options: RequestOptions = {}, totalMs: number | null = TRANSFER_MS_MAX): Promise<Response> {
+  const isChange = !isLook(path, options);
   const user = currentLogin.value?.user;
   for (let isRenewed = false; ; isRenewed = !isRenewed) {
     const login = await awaitLogin(user);
-    const response = await send(apiUrl(path, options.query), login?.authorization ?? "", options);
+    const response = await send(apiUrl(path, options.query), login?.authorization ?? "", options, totalMs).catch((error) => {
+      throw isChange ? new ApiError(0, error.message, {}, "uncertain") : error;
+    });
     if (response.ok) return response;
+    if (isChange && GATEWAY_STATUSES.includes(response.status)) throw new ApiError(0, response.statusText, {}, "uncertain");
     const { error, reason, fields } = await parseError(response);
     if (response.status === 412) throw new ApiError(412, reason, fields, options.isNew ? "exists" : "conflict");
     // A missing permission is "not_authorised", with an s; bad credentials are "not_authorized".
@@ -74,9 +91,15 @@ export async function fetchResponse(path: readonly string[], options: RequestOpt
   }
 }
 
+/** Whether a request changes nothing. */
+function isLook(path: readonly string[], { method = "GET", query, body, signal }: RequestOptions): boolean {
+  const isDryRun = path[0] === "dry-run" || [query, body].some((each) => Object(each).dry_run);
+  return method === "GET" || signal !== undefined || isDryRun;
+}
+
 /** Check credentials, and return the user's name and tags. Throws ApiError. */
 export async function tryLogin(authorization: string): Promise<{ name: string; tags: string[] }> {
-  const response = await send(apiUrl(["whoami"]), authorization, {});
+  const response = await send(apiUrl(["whoami"]), authorization, {}, LOOK_MS_MAX);
   if (!response.ok) {
     throw new ApiError(response.status, (await parseError(response)).reason);
   }
@@ -85,10 +108,7 @@ export async function tryLogin(authorization: string): Promise<{ name: string; t
 
 /** A request under `/sso`, which needs no login. Throws ApiError, with the status 400 if repeating it will not help. */
 export async function signOnRequest(name: "settings" | "token" | "revoke", form?: URLSearchParams): Promise<Response> {
-  const signal = AbortSignal.timeout(SIGN_ON_TIMEOUT_MS);
-  const response = await send(`sso/${name}`, "", form ? { method: "POST", body: form, signal } : { signal }).catch(() => {
-    throw new ApiError(0, "the node is unreachable");
-  });
+  const response = await send(`sso/${name}`, "", form ? { method: "POST", body: form } : {}, LOOK_MS_MAX);
   if (response.ok) return response;
   const { error, reason } = await parseError(response);
   if (error !== "") throw new ApiError(response.status, reason);
@@ -107,24 +127,40 @@ export function apiUrl(path: readonly string[], query: RequestOptions["query"] =
   return `api/${parts.join("/")}${params.size > 0 ? `?${params}` : ""}`;
 }
 
-async function send(url: string, authorization: string, options: RequestOptions): Promise<Response> {
+/** Unless `totalMs` is null, the response has come whole: a node may also fall silent in the middle of a body. */
+async function send(url: string, authorization: string, options: RequestOptions, totalMs: number | null): Promise<Response> {
+  const signals = options.signal ? [options.signal] : [];
+  const start = (...limits: AbortSignal[]) => fetch(url, { ...initOf(authorization, options), signal: AbortSignal.any([...signals, ...limits]) });
   try {
-    return await fetch(url, {
-      method: options.method ?? "GET",
-      // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
-      // Prefer: the page can show a queue or a total that lacks the numbers of a shard.
-      headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient", ...conditionOf(options) },
-      // An ETag stands for what a form can change, so a response with the same one may have other numbers.
-      cache: "no-store",
-      // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
-      credentials: "omit",
-      body: options.body instanceof Blob || options.body instanceof URLSearchParams ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
-      signal: options.signal ?? null,
+    if (totalMs === null) return await start();
+    return await withTimeLimit(totalMs, isAlive, async (limit) => {
+      const response = await start(limit);
+      const body = await response.blob();
+      return new Response(body.size > 0 ? body : null, response);
     });
   } catch (error) {
     options.signal?.throwIfAborted();
-    throw new ApiError(0, String(error));
+    const isTimeout = (error as Error).name === "TimeoutError";
+    throw isTimeout ? new ApiError(0, "the node has not answered in time", {}, "timeout") : new ApiError(0, "the node is unreachable");
   }
+}
+
+function initOf(authorization: string, options: RequestOptions): RequestInit {
+  return {
+    method: options.method ?? "GET",
+    // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
+    // Prefer: the page can show a queue or a total that lacks the numbers of a shard.
+    headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient", ...conditionOf(options) },
+    // An ETag stands for what a form can change, so a response with the same one may have other numbers.
+    cache: "no-store",
+    // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.
+    credentials: "omit",
+    body: options.body instanceof Blob || options.body instanceof URLSearchParams ? options.body : options.body === undefined ? null : JSON.stringify(options.body),
+  };
+}
+
+function isAlive(signal: AbortSignal): Promise<boolean> {
+  return fetch("health/live", { cache: "no-store", credentials: "omit", signal }).then(({ status }) => status < 500, () => false);
 }
 
 function conditionOf({ isNew, ifMatch }: RequestOptions): Record<string, string> {

@@ -4,12 +4,12 @@
  * Loaders are unaware of it: `request` records the URLs that they get, and serves them from the response cache afterwards.
  */
 import { loads, responses } from "./response-cache";
-import { watch } from "./watch";
+import { SilentStream, watch } from "./watch";
 
 interface Subscriber {
   urls: ReadonlySet<string>;
   onRound: () => void;
-  /** `isUrgent`: the tab has become visible again. */
+  /** `isUrgent`: the data is old already, because the stream has stalled or the tab was hidden. */
   onDisconnect: (isUrgent: boolean) => void;
 }
 
@@ -61,10 +61,10 @@ async function openStream(): Promise<void> {
       for (const { onRound } of [...subscribers]) onRound();
     });
     if (stream === current) scheduleRestart();
-  } catch {
+  } catch (error) {
     if (stream !== current) return;
     stream = null;
-    fallBackToPolling(false);
+    fallBackToPolling(error instanceof SilentStream);
   }
 }
 

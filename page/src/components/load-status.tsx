@@ -3,12 +3,17 @@ import { ApiError } from "../api/client";
 import type { Live } from "../hooks/live";
 import { t } from "../i18n";
 import { errorMessage } from "../i18n/error-message";
-import { duration } from "../i18n/format";
+import { dateTime } from "../i18n/format";
 
-export function LoadStatus({ of }: { of: Live<unknown> }) {
-  if (of.error === null) return <p role="status" class="fresh">{of.value === null && t.value.loading}</p>;
-  const isNotFound = of.error instanceof ApiError && of.error.status === 404;
-  const reason = isNotFound ? t.value.notFound : errorMessage(of.error);
-  const text = of.value === null ? reason : t.value.stale(duration(Date.now() - of.at), reason);
-  return <p role="status" class="stale">{text}</p>;
+/** `isQuiet`: the first load is not worth a word, as in a small part of a view. */
+export function LoadStatus({ of, isQuiet = false }: { of: Live<unknown>; isQuiet?: boolean }) {
+  const reason = problemOf(of);
+  if (reason === "") return <p role="status" class="fresh">{of.value === null && !isQuiet && t.value.loading}</p>;
+  // Not an age, which would itself go out of date.
+  return <p role="status" class="stale">{of.value === null ? reason : t.value.stale(dateTime(of.at), reason)}</p>;
+}
+
+function problemOf({ value, error, isLate }: Live<unknown>): string {
+  if (error === null) return isLate && value !== null ? t.value.late : "";
+  return error instanceof ApiError && error.status === 404 ? t.value.notFound : errorMessage(error);
 }

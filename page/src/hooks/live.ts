@@ -5,12 +5,18 @@ import { trackedSignal } from "../api/response-cache";
 import { subscribe } from "../api/subscriptions";
 
 const POLL_INTERVAL_MS = 3000;
+/** A load that takes longer shows as late, long before its time limit ends it. */
+const LATE_MS = 3000;
+/** Of failures that may end by themselves: the node is unreachable, or lacks a quorum. */
+const PASSING_STATUSES: readonly (number | null)[] = [0, 502, 503, 504];
 
 export interface Live<T> {
   /** null: nothing has come yet. */
   value: T | null;
   /** Why the last attempt has failed. */
   error: Error | null;
+  /** The present attempt takes long, so the value may be out of date. */
+  isLate: boolean;
   /** When the value came, in ms since 1970. */
   at: number;
   /** Load again now, for example after a change. */
@@ -20,10 +26,10 @@ export interface Live<T> {
 /**
  * Call `load` on mount, when `key` changes, and after each round of the watch stream; poll while the stream is down.
  *
- * @param intervalMs poll at this interval instead of watching; null: load once, and again only if the node was unreachable.
+ * @param intervalMs poll at this interval instead of watching; null: load once, and again only if the node could not answer.
  */
 export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: string, intervalMs?: number | null): Live<T> {
-  const [state, setState] = useState<Omit<Live<T>, "reload">>({ value: null, error: null, at: 0 });
+  const [state, setState] = useState<Omit<Live<T>, "reload">>({ value: null, error: null, isLate: false, at: 0 });
   const [generation, setGeneration] = useState(0);
   const latestLoad = useRef(load);
   latestLoad.current = load;
@@ -31,15 +37,20 @@ export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: strin
     const controller = new AbortController();
     let timer: ReturnType<typeof setTimeout> | undefined;
     let unsubscribe = () => {};
+    function update(news: Partial<typeof state>) {
+      if (!controller.signal.aborted) setState((old) => ({ ...old, ...news }));
+    }
     /** Returns the HTTP status: 0 if the node was unreachable, null for an error that is not the API's. */
     async function attempt(signal: AbortSignal): Promise<number | null> {
+      const lateTimer = setTimeout(() => update({ isLate: true }), LATE_MS);
       try {
-        const value = await latestLoad.current(signal);
-        if (!controller.signal.aborted) setState({ value, error: null, at: Date.now() });
+        update({ value: await latestLoad.current(signal), error: null, isLate: false, at: Date.now() });
         return 200;
       } catch (error) {
-        if (!controller.signal.aborted) setState((old) => ({ ...old, error: error as Error }));
+        update({ error: error as Error, isLate: false });
         return error instanceof ApiError ? error.status : null;
+      } finally {
+        clearTimeout(lateTimer);
       }
     }
     async function refresh() {
@@ -47,7 +58,7 @@ export function useLive<T>(load: (signal: AbortSignal) => Promise<T>, key: strin
       if (intervalMs && document.hidden) return scheduleRefresh(false);
       const signal = trackedSignal(controller.signal, false);
       const status = await attempt(signal);
-      if (controller.signal.aborted || (intervalMs === null && status !== 0)) return;
+      if (controller.signal.aborted || (intervalMs === null && !PASSING_STATUSES.includes(status))) return;
       // A 4xx counts: the stream reports when it turns into a 200.
       const isAnswered = status !== null && status >= 200 && status < 500;
       if (intervalMs === undefined && isAnswered) unsubscribe = subscribe(signal, () => attempt(trackedSignal(controller.signal, true)), scheduleRefresh);

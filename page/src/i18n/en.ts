@@ -54,7 +54,15 @@ export const en = {
   cancel: "Cancel",
   found: (found: string, all: string) => `${found} of ${all}`,
   loading: "Loading …",
-  stale: (age: string, why: string) => `Last updated ${age} ago. ${why}`,
+  stale: (time: string, why: string) => `Last updated ${time}. ${why}`,
+  late: "The node has not answered yet.",
+  asOf: (time: string) => `As of ${time}.`,
+  reload: "Load again",
+  noAnswer: {
+    timeout: "The node has not answered in time.",
+    uncertain: "No answer has come from the node. The change may have been applied, so check that before you repeat it.",
+  },
+  hasLeft: { title: "This node has left the cluster", advice: "Open the page of another node." },
   notFound: "Not found. It may have been deleted.",
   forbidden: "You do not have permission to do this.",
   noVhost: "You have no access to any virtual host.",
@@ -380,7 +388,7 @@ export const en = {
     /** What to do, by the name of the alarm. */
     advice: {
       no_leader: "A majority of the replicas of each shard must be up, and have its data. A drain cannot bring that about.",
-      no_majority: "Start the nodes that are down, or repair the network. Only if they are lost for good, use `warren recover`.",
+      no_majority: "Open the page of another node first: the others may be serving without this one.",
       cut_off: "If this node does not catch up, repair its links. Clients use other nodes meanwhile.",
       partition: "Check firewalls and DNS between these nodes. Queues keep working, but do not stop another node until then.",
       peer_disk: "Consume or delete messages, truncate streams, or make the disk of that node larger.",

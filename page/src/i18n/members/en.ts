@@ -29,7 +29,7 @@ export const members = {
     states: { switching: "switching", throttling: "its publishers are slowed" } as Record<string, string>,
     stop: "Stop move",
     stopOf: (queue: string) => `Stop move of ${queue}`,
-    stopQuestion: (queue: string) => `Leave ${queue} where it is? It keeps all its messages, and the unfinished copy is dropped.`,
+    stopQuestion: (queue: string, vhost: string) => `Leave “${queue}” of the virtual host “${vhost}” where it is? It keeps all its messages, and the unfinished copy is dropped.`,
   },
   progress: (done: string, all: string) => `${done} of ${all} groups`,
   copied: (size: string) => `${size} copied`,

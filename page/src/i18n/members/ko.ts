@@ -31,7 +31,7 @@ export const members: typeof en = {
     states: { switching: "전환 중", throttling: "발행 속도 제한 중" },
     stop: "이동 중지",
     stopOf: (queue) => `${queue} 이동 중지`,
-    stopQuestion: (queue) => `${queue} 큐를 현재 위치에 두시겠습니까? 메시지는 모두 유지되고, 미완성 복사본은 삭제됩니다.`,
+    stopQuestion: (queue, vhost) => `가상 호스트 “${vhost}”의 ${queue} 큐를 현재 위치에 두시겠습니까? 메시지는 모두 유지되고, 미완성 복사본은 삭제됩니다.`,
   },
   progress: (done, all) => `그룹 ${all}개 중 ${done}개`,
   copied: (size) => `${size} 복사됨`,

@@ -1,5 +1,6 @@
 /** Who has changed what, newest first. */
 import { ACTIONS, KINDS, loadAudit } from "../../api/audit";
+import { AsOf } from "../../components/as-of";
 import { FilterSelect } from "../../components/filter-select";
 import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
@@ -12,13 +13,16 @@ import { AuditRow, authorOf } from "./row";
 
 const PAGE_COUNT = 50;
 const NAMED_MAX = 5;
+/** What the node calls the broker, in any language. */
+const BROKER = "(broker)";
 
 export function AuditPage() {
   const texts = t.value.audit;
   const { query } = route.value;
   // A search can read much of the log, so only the plain first page is kept up to date.
   const isPlain = Object.keys(query).every((name) => name === "last");
-  const live = useLive((signal) => loadAudit(query, PAGE_COUNT, signal), JSON.stringify(query), isPlain ? undefined : null);
+  const filters = Object.fromEntries(Object.entries(query).map(([name, value]) => [name, value === texts.broker ? BROKER : value]));
+  const live = useLive((signal) => loadAudit(filters, PAGE_COUNT, signal), JSON.stringify(query), isPlain ? undefined : null);
   const page = live.value;
   const displaced = page?.displaced ?? [];
   const whose = displaced.slice(0, NAMED_MAX).map(authorOf).join(", ") + (displaced.length > NAMED_MAX ? ", …" : "");
@@ -28,7 +32,7 @@ export function AuditPage() {
       <LoadStatus of={live} />
       <div class="row audit-filters">
         <Search name="text" label={texts.search} isFirst />
-        <Search name="user" label={texts.user} />
+        <Search name="actor" label={texts.user} />
         <FilterSelect name="kind" label={texts.kind} values={[["", texts.allKinds], ...KINDS.map((kind) => [kind, texts.kinds[kind]] as const)]} />
         <FilterSelect name="action" label={texts.action} values={[["", texts.allActions], ...ACTIONS.map((each) => [each, texts.actions[each]] as const)]} />
         <TimeField label={texts.until} value={Number(query["until_ms"]) || undefined} onChange={(atMs) => setQuery({ until_ms: String(atMs ?? ""), page: "" })} />
@@ -42,6 +46,7 @@ export function AuditPage() {
         </label>
         {query["name"] && <button type="button" onClick={() => setQuery({ name: "", vhost: "", kind: "", page: "" })}>{texts.notOnly(query["name"])}</button>}
       </div>
+      {!isPlain && <AsOf of={live} />}
       {page?.is_recording === false && <p class="standing-warning">{texts.notRecording}</p>}
       {page?.is_complete === false && <p class="stale">{texts.incomplete}</p>}
       {displaced.length > 0 && <p class="hint">{texts.displaced(whose, timestamp(Math.max(...displaced.map((each) => each.until_ms))))}</p>}

@@ -2,23 +2,27 @@
 import { useState } from "preact/hooks";
 import { AREAS, LINES_MAX, loadLog } from "../../api/log";
 import { loadNodeNames } from "../../api/overview";
+import { AsOf } from "../../components/as-of";
 import { FilterSelect } from "../../components/filter-select";
 import { LoadStatus } from "../../components/load-status";
 import { NodeLink } from "../../components/node-link";
 import { NodeText } from "../../components/node-text";
 import { Search } from "../../components/search";
 import { route, setQuery } from "../../state/router";
+import { isAdministrator } from "../../state/session";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { timestamp } from "../../i18n/format";
+import { LogLevels } from "./levels";
 
 export function LogPage() {
   const texts = t.value.log;
   const { levels } = texts;
   const { query } = route.value;
   const [isFollowed, setFollowed] = useState(true);
+  const [showsLevels, setShowsLevels] = useState(false);
   const live = useLive((signal) => loadLog(query, signal), JSON.stringify(query), isFollowed ? undefined : null);
-  const nodes = useLive(loadNodeNames, "", null).value ?? [];
+  const nodes = useLive(loadNodeNames, "").value ?? [];
   const result = live.value;
   return (
     <>
@@ -33,7 +37,10 @@ export function LogPage() {
         <label class="check">
           <input type="checkbox" checked={isFollowed} onChange={(event) => setFollowed(event.currentTarget.checked)} /> {texts.follow}
         </label>
+        {isAdministrator() && <button type="button" aria-expanded={showsLevels} onClick={() => setShowsLevels(!showsLevels)}>{texts.written.title}</button>}
       </div>
+      {showsLevels && <LogLevels />}
+      {!isFollowed && <AsOf of={live} />}
       {result !== null && result.unreachable.length > 0 && <p class="stale"><NodeText text={texts.unreachable(result.unreachable.join(", "))} /></p>}
       {result !== null && (
         <section class="card" aria-label={texts.title}>

@@ -38,6 +38,7 @@ export function Disk({ node }: { node: NodeRow }) {
       {isAdministrator() && store !== null && store.shrink !== "running" && (
         <div class="row">
           <ConfirmButton
+            name="shrink"
             isPlain
             action={texts.shrink}
             question={texts.question(node.name, size(reclaimable))}

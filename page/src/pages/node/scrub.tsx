@@ -1,9 +1,9 @@
 /** The running scrub of a node or its last one, and a button that begins one. */
 import { beginScrub, loadScrub } from "../../api/node";
+import { ActionButton } from "../../components/action-button";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
 import { NodeText } from "../../components/node-text";
-import { useAction } from "../../hooks/action";
 import { useJob } from "../../hooks/job";
 import { t } from "../../i18n";
 import { isAdministrator } from "../../state/session";
@@ -12,7 +12,6 @@ import { scrubOutcome } from "./outcomes";
 export function LastScrub({ node }: { node: string }) {
   const texts = t.value.node.scrub;
   const job = useJob((signal) => loadScrub(node, signal), (scrub) => scrub?.state === "running");
-  const { error, state, run } = useAction();
   const scrub = job.value;
   const outcome = scrub && scrubOutcome(scrub, texts);
   return (
@@ -24,8 +23,7 @@ export function LastScrub({ node }: { node: string }) {
       {scrub?.damage && <p lang="en"><NodeText text={scrub.damage} /></p>}
       {isAdministrator() && scrub !== null && scrub.state !== "running" && (
         <div class="row">
-          <button type="button" disabled={state === "busy"} onClick={() => run(() => beginScrub(node).then(job.show))}>{texts.begin}</button>
-          <span role="alert" class="error">{error}</span>
+          <ActionButton name="scrub" action={texts.begin} onAct={() => beginScrub(node).then(job.show)} />
         </div>
       )}
     </Card>

@@ -19,7 +19,14 @@ export function QueueMoveItem({ move }: { move: QueueMove }) {
       {percent !== null && <span class="hint">{percent}%, {copied(size(move.copied_bytes ?? 0))}</span>}
       {texts.states[move.state] && <span class="hint">{texts.states[move.state]}</span>}
       {isNamed && isAdministrator() && (
-        <ConfirmButton action={texts.stop} label={texts.stopOf(queue)} question={texts.stopQuestion(queue)} onConfirm={() => cancelMove(vhost, queue)} isPlain />
+        <ConfirmButton
+          name="stop-move"
+          action={texts.stop}
+          label={texts.stopOf(queue)}
+          question={texts.stopQuestion(queue, vhost)}
+          onConfirm={() => cancelMove(vhost, queue)}
+          isPlain
+        />
       )}
       {move.waits_for !== "" && <p><NodeText text={waits(move.waits_for)} /></p>}
     </li>

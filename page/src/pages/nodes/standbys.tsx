@@ -38,6 +38,7 @@ export function Standbys({ site: { standbys, predecessor, has_replicas: hasRepli
                   {isAdministrator() && (
                     <td class="n">
                       <ConfirmButton
+                        name="forget-standby"
                         action={texts.forget}
                         label={texts.forgetOf(name)}
                         question={texts.forgetQuestion(name)}

@@ -33,7 +33,7 @@ export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview
     growing?.filtered_count === 0 && texts.noGrowing,
     losses !== null && !hasLosses(losses) && unroutable === 0 && texts.noLosses,
   ].filter((text) => text !== false);
-  const failed = [liveGrowing, liveLosses].find(({ error }) => error !== null);
+  const stale = [liveGrowing, liveLosses].find(({ error, isLate }) => error !== null || isLate);
   return (
     <>
       <p class="calm">
@@ -41,7 +41,7 @@ export function Attention({ overview, hasNoAlarms }: { overview: ClusterOverview
         {unroutable > 0 && <span class="hint"><a href={linkTo(["trace"])}>{texts.unroutable(formatRate(unroutable))}</a></span>}
         {silent.length > 0 && <span class="hint"><NodeText text={texts.silent(silent.join(", "))} /></span>}
       </p>
-      {failed && <LoadStatus of={failed} />}
+      {stale && <LoadStatus of={stale} isQuiet />}
       <div class="attention">
         {stuck.count > 0 && (
           <Card title={texts.stuck} tone="bad" more={[texts.all(count(stuck.count)), linkTo(["consumers"], { only: "stuck" })]}>

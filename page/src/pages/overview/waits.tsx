@@ -35,7 +35,7 @@ export function Waits({ overview }: { overview: Overview }) {
           </li>
         ))}
       </ul>
-      {live.error !== null && <LoadStatus of={live} />}
+      <LoadStatus of={live} isQuiet />
     </Card>
   );
 }
