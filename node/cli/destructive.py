@@ -1,15 +1,18 @@
-"""The commands that destroy or interrupt something, and how they name the cluster on which they do it."""
+"""The commands that destroy or interrupt something, and how they name the cluster and ask before they do it."""
 
 import argparse
 import contextlib
 import copy
 import sys
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from node.cli.api_client import ApiClient
-from node.cli.http_client import RequestError
+from node.cli.http_client import NotFound, RequestError
 from node.cli.output import print_line, print_note, printable
 
+LOCKS_OUT: Final = "locks_out"
+"""The effect by which a dry run tells that no administrator would be left."""
 NAME_TIMEOUT_S = 2.0
 """A cluster that does not tell its name by then is named by its URL."""
 DESTRUCTIVE_COMMANDS: Final = {
@@ -42,6 +45,34 @@ def announce_cluster(api: ApiClient, command: str, options: argparse.Namespace) 
         print_line(f"on {describe_cluster(api)}:")
     elif api.context is not None or sys.stderr.isatty():
         print_note(f"on {describe_cluster(api)}")
+
+
+def add_yes(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--yes", "-y", action="store_true", help="do not ask before an administrator is locked out"
+    )
+
+
+def confirm_loss_of_rights(api: ApiClient, user: str, method: str, body: object = None) -> None:
+    """For a request after which `user` is no administrator. Raises RequestError unless the answer is yes."""
+    outcome = {}
+    with contextlib.suppress(NotFound):  # there is no such user, or the node has no dry run for users
+        outcome = api.preview(method, "users", user, body=body)
+    if not confirm_lockout(api, outcome) and user == api.target.user:
+        _confirm(api, f"You are logged in as {user!r}, and only another administrator can undo this.")
+
+
+def confirm_lockout(api: ApiClient, outcome: Mapping[str, Any]) -> bool:
+    """Ask if a dry run has warned of it. Returns whether it has asked, and raises RequestError at a no."""
+    names = [each["name"] for each in outcome.get("warnings", ()) if each["effect"] == LOCKS_OUT]
+    if names:
+        _confirm(api, f"Without {names[0]!r}, no administrator is left who can log in with a password.")
+    return bool(names)
+
+
+def _confirm(api: ApiClient, warning: str) -> None:
+    if not ask_confirmation(api, f"{printable(warning)} Go on?"):
+        raise RequestError("nothing was changed: answer yes, or use --yes")
 
 
 def ask_confirmation(api: ApiClient, question: str) -> bool:

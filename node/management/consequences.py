@@ -45,6 +45,7 @@ class Effect(StrEnum):
     ENDS_LIMIT = "ends_limit"
     ADMITS_DUPLICATES = "admits_duplicates"
     PAUSES_LINK = "pauses_link"
+    LOCKS_OUT = "locks_out"
     NO_EFFECT = "no_effect"
     UNLIKE_RABBITMQ = "unlike_rabbitmq"
 
@@ -59,7 +60,8 @@ class Consequence(NamedTuple):
     reason: str
 
     def __str__(self) -> str:
-        return f"{self.kind} {self.name!r} in the virtual host {self.vhost!r}: {self.reason}"
+        place = f" in the virtual host {self.vhost!r}" if self.vhost else ""
+        return f"{self.kind} {self.name!r}{place}: {self.reason}"
 
 
 _Finding = tuple[Effect, str]

@@ -109,15 +109,18 @@ def test_change_of_a_user_keeps_what_is_not_named(
 ) -> None:
     """The API takes all of a user at once. Whoever changes a password stays an administrator."""
     peer.responses = [(200, json.dumps({"name": "bob", "tags": ["administrator"], **HASH})), (204, "")]
-    assert main(["users", "change", "bob", *line.split()]) == 0
+    assert main(["users", "change", "bob", "--yes", *line.split()]) == 0
     assert peer.requests[1] == f"PUT /api/users/bob {json.dumps(expected)}"
 
 
-def test_nobody_takes_the_own_permissions_away(peer: type[Peer]) -> None:
-    """After that, nobody may be left who can give them back."""
-    peer.responses = [(200, json.dumps({"name": "anna", "tags": ["administrator"], **HASH}))]
-    assert main(["users", "change", "anna", "--tag", "monitoring"]) == 1
-    assert peer.requests == ["GET /api/users/anna"]
+@pytest.mark.parametrize("line", ["users change anna --tag monitoring", "users delete anna"])
+def test_own_rights_go_only_after_a_yes(peer: type[Peer], monkeypatch: pytest.MonkeyPatch, line: str) -> None:
+    """Also on a broker without a dry run, which cannot tell whether another administrator is left."""
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(b"")))
+    user = (200, json.dumps({"name": "anna", "tags": ["administrator"], **HASH}))
+    peer.responses = [user, NOT_FOUND] if "change" in line else [NOT_FOUND]
+    assert main(line.split()) == 1
+    assert "/api/dry-run/users/anna" in peer.requests[-1]
 
 
 def test_status_queries_the_node_that_the_variable_names(peer: type[Peer]) -> None:
@@ -237,8 +240,7 @@ def test_binding_is_deleted_by_its_key_and_arguments(peer: type[Peer]) -> None:
             NOT_FOUND,
             "there is no queue 'orders' in the virtual host '/'",
         ),
-        ("users delete bob", NOT_FOUND, "there is no user 'bob'"),
-        ("users delete anna", NOT_FOUND, "you are logged in as 'anna': let another administrator do this"),
+        ("users delete bob --yes", NOT_FOUND, "there is no user 'bob'"),
         ("queues --vhost shop", NOT_FOUND, "there is no virtual host 'shop'"),
         ("limits set max-channels=5 --user bob", NOT_FOUND, "there is no user 'bob'"),
         (

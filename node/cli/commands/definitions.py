@@ -11,6 +11,7 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.command_words import WordGuard
+from node.cli.destructive import add_yes, confirm_lockout
 from node.cli.effects import describe_effects
 from node.cli.http_client import RequestError
 from node.cli.output import format_cell, print_line, print_note, show_json, table
@@ -50,6 +51,7 @@ def add_definitions(commands: Commands) -> None:
             command.add_argument(
                 "--pause-links", action="store_true", help="pause the links that it adds or changes"
             )
+            add_yes(command)
             add_json(command)
         else:
             WordGuard("file").add_to(command)
@@ -85,6 +87,9 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     is_warren = overview.get("product_name") == "Warren"
     if options.pause_links and not is_warren:
         raise RequestError("only Warren can pause links, and this node is RabbitMQ: leave out --pause-links")
+    if is_warren and definitions.get("users") and not (options.vhost or options.yes):
+        accounts = {name: definitions.get(name) for name in ("vhosts", "users")}  # a user can name vhosts
+        confirm_lockout(api, api.post("definitions", body=accounts, dry_run="true"))
     needs_plan = is_warren and overview["product_version"].startswith(("0.", "1.0."))
     query = {"remarks": "true"} if is_warren and not needs_plan else {}
     if options.pause_links:
@@ -106,7 +111,7 @@ def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:
     for key, label in REMARK_LABELS.items():
         for each in remarks.get(key, ()):
             kind, vhost, name = _name(each)
-            place = f" in the virtual host {vhost}" if "vhost" in each else ""
+            place = f" in the virtual host {vhost}" if each.get("vhost") else ""
             yield f"{label}: {kind} {name}{place}: {format_cell(each['reason'])}"
 
 

@@ -4,6 +4,7 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, allow_empty
+from node.cli.destructive import add_yes, confirm_loss_of_rights
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.cli.passwords import read_password
@@ -36,6 +37,7 @@ def add_users(commands: Commands) -> None:
         parser.add_argument(
             "--force", action="store_true", help="also a protected user; only on the node's machine"
         )
+        add_yes(parser)
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
@@ -52,8 +54,8 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
     """Change a user. The API wants the password and the tags together, so what stays the same is sent as well."""
     user = api.get("users", options.user)  # a typo must not create a user
     tags = user["tags"] if options.tag is None else [tag for tag in options.tag if tag]
-    if "administrator" not in tags:
-        _refuse_own_user(api, options.user)
+    if "administrator" not in tags and not options.yes:
+        confirm_loss_of_rights(api, options.user, "PUT", {"tags": tags})
     if options.tag is None or options.password:
         password = {"password": options.password or read_password(options.user)}
     else:
@@ -66,13 +68,8 @@ def _force_query(options: argparse.Namespace) -> dict[str, str]:
     return {"force": "true"} if options.force else {}
 
 
-def _refuse_own_user(api: ApiClient, user: str) -> None:
-    """The caller stays an administrator, so there is always one who can put things right."""
-    if user == api.target.user:
-        raise RequestError(f"you are logged in as {user!r}: let another administrator do this")
-
-
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    _refuse_own_user(api, options.user)
+    if not options.yes:
+        confirm_loss_of_rights(api, options.user, "DELETE")
     api.delete("users", options.user, **_force_query(options))
     print_line(f"user {options.user} deleted")

@@ -29,6 +29,8 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
 from node.management.api.warnings import HEADER
+from node.management.effects.lockout import Account, find_lockout
+from node.management.effects.outcome import Outcome
 
 ADMIN = Tag.ADMINISTRATOR
 
@@ -123,6 +125,28 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
         """Delete a user, and close the user's connections."""
         _check_unprotected(request)
         await _delete(request, find_user(request).name)
+
+
+class UserDryRun(Resource, path="dry-run/users/{user}", write_tag=ADMIN, serves_retired=True):
+    """The effects of a change to a user. `warnings` tells if no administrator would be left. Nothing is changed."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.USER, name=request["user"])
+
+    @takes(UserBody)
+    async def put(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview its creation or replacement."""
+        body = request.body(UserBody)
+        return _preview(request, Account(body.tags, bool(body.password or body.password_hash)))
+
+    async def delete(self, request: ApiRequest) -> dict[str, Any]:
+        """Preview its deletion."""
+        find_user(request)
+        return _preview(request, Account())
+
+
+def _preview(request: ApiRequest, account: Account) -> dict[str, Any]:
+    return Outcome(warnings=find_lockout(request.metadata, {request["user"]: account})).show()
 
 
 def find_user(request: ApiRequest) -> UserRecord:

@@ -15,7 +15,8 @@ from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, ImportStep, Remark
-from node.system.cooperative import map_cooperatively, yield_if_due
+from node.management.effects.lockout import Account, find_lockout
+from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
 ADMIN = Tag.ADMINISTRATOR
 MEMORY_CHARGED_SECTIONS = ("queues", "exchanges", "bindings")
@@ -94,6 +95,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     )
     plan = await definitions.plan(request.content, vhost, owner, request.node.stats)
     await _leave_out_protected(request, plan)
+    await _warn_of_lockout(request, plan)
     if params.dry_run:
         return plan.show()
     is_growth = any(step.section.name in MEMORY_CHARGED_SECTIONS for step in plan.steps)
@@ -124,6 +126,15 @@ async def _leave_out_protected(request: ApiRequest, plan: ImportPlan) -> None:
         return None
 
     plan.steps[:] = filter(None, await map_cooperatively(allowed, plan.steps))
+
+
+async def _warn_of_lockout(request: ApiRequest, plan: ImportPlan) -> None:
+    users = [
+        step.entity
+        for step in await filter_cooperatively(lambda step: step.section.name == "users", plan.steps)
+    ]
+    changed = {user["name"]: Account(user["tags"], bool(user.get("password_hash"))) for user in users}
+    plan.outcome.warnings[:0] = find_lockout(request.metadata, changed) if changed else []
 
 
 async def _import_error(refused: list[Remark], plan: ImportPlan) -> errors.ApiError:
