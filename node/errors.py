@@ -6,7 +6,7 @@ instance has the text for the client, and the method that failed.
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import ClassVar, NamedTuple, Self
 
 REPLY_TEXT_BYTES_MAX = 255
 """A reply-text is a shortstr."""
@@ -22,6 +22,14 @@ def drop_traceback(error: BaseException) -> None:
     error.__traceback__ = error.__context__ = error.__cause__ = None
 
 
+class Explanation(NamedTuple):
+    """For people: the field of a request that is wrong, and why. `reason` is a text that also says where."""
+
+    field: str
+    cause: str
+    reason: str
+
+
 class AmqpError(Exception):
     """An error that is answered with channel.close or connection.close.
 
@@ -34,6 +42,7 @@ class AmqpError(Exception):
     reply_code: ClassVar[int] = 0
     reply_name: ClassVar[str] = ""
     by_reply_code: ClassVar[dict[int, type[AmqpError]]] = {}
+    explanation: Explanation | None = None
 
     def __init__(self, text: str, class_id: int = 0, method_id: int = 0) -> None:
         super().__init__(text, class_id, method_id)
@@ -54,6 +63,15 @@ class AmqpError(Exception):
 
     def drop_traceback(self) -> None:
         drop_traceback(self)
+
+    def explained(self, field: str, cause: str, *, lead: str = "") -> Self:
+        """Add plain words for the HTTP API. Clients keep getting `text`, which often is RabbitMQ's Erlang term."""
+        self.explanation = Explanation(field, cause, f"{lead}: {cause}" if lead else cause)
+        return self
+
+    @property
+    def plain_text(self) -> str:
+        return self.text if self.explanation is None else self.explanation.reason
 
     @property
     def reply_text(self) -> str:

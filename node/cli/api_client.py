@@ -265,7 +265,7 @@ class ApiClient:
             if self.context is not None:
                 remedy = "`warren context add` with --user stores another login"
             raise RequestError(f"{target.where} refuses the password of {target.user!r}: {remedy}")
-        if response.status == 401:
+        if response.status == 401 and b'"fields"' not in response.body:  # else no user may do it
             raise RequestError(f"the user {target.user!r} may not do this: {reason}")
         if response.status in (404, 405, 501) and reason is None:
             raise RequestError(

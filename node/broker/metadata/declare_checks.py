@@ -25,6 +25,7 @@ from node.broker.queue_arguments import (
     REFUSED_BY_STREAMS,
     Change,
     InStreams,
+    Values,
     age_ms,
     declares_stream,
     known_arguments,
@@ -32,12 +33,13 @@ from node.broker.queue_arguments import (
     unsupported_version,
 )
 from node.broker.version import NEWEST, Behaviour
-from node.errors import AmqpError, PreconditionFailed, ResourceLocked
+from node.errors import AccessRefused, AmqpError, PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
 
 NAME_PREFIX_BYTES_MAX = 64
 UNDEFINED_QUEUE_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
+_NOT_AN_EXCHANGE = "expected the name of an exchange, as a text"
 _COMPARED_IN_STREAMS = sorted(
     [row for row in QUEUE_ARGUMENTS.values() if row.in_streams in (InStreams.COMPARED, InStreams.ONLY)],
     key=lambda row: row.name == INITIAL_OFFSET,  # the error names any other difference first
@@ -50,6 +52,14 @@ def describe_queue(vhost: str, name: str) -> str:
 
 def describe_exchange(vhost: str, name: str) -> str:
     return f"exchange '{name}' in vhost '{vhost}'"
+
+
+def check_not_default(exchange: str) -> None:
+    if not exchange:
+        raise AccessRefused("operation not permitted on the default exchange").explained(
+            "exchange",
+            "the default exchange cannot be declared, deleted or bound: it routes by the names of queues",
+        )
 
 
 def are_valid_as_given(table: bytes, version: int, *, durable: bool, exclusive: bool) -> bool:
@@ -84,7 +94,13 @@ def check_queue_arguments(
     target = arguments.get("x-dead-letter-exchange", "")
     if not isinstance(target, str):
         kind = type_name(target)
-        raise PreconditionFailed(f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}")
+        raise PreconditionFailed(
+            f"invalid type '{kind}' for arg 'x-dead-letter-exchange' in {subject}"
+        ).explained(
+            "x-dead-letter-exchange",
+            _NOT_AN_EXCHANGE,
+            lead=f"invalid arg 'x-dead-letter-exchange' for {subject}",
+        )
     given = [row for key, row in known_arguments(version).items() if key in arguments]
     if not is_change:  # release 1.0 has taken any value. One that is no name has no effect
         given = [row for row in given if row.name != COLOCATE]
@@ -102,7 +118,9 @@ def check_queue_arguments(
             is_number = row.values.kind in ("ms", "bytes")
             advice = row.values.advice_on_unit(arguments[row.name]) if is_number else ""
             error = f'"{advice}"' if advice else error
-            raise PreconditionFailed(f"invalid arg '{row.name}' for {subject}: {error}")
+            raise _invalid_argument(
+                row.name, subject, error, _plain_cause(row.values, arguments[row.name], error)
+            )
     if version >= Behaviour.RELEASE_1_1 and not is_change:
         _refuse_conflicts(subject, arguments, arguments)
     kind = read_settings(arguments).type
@@ -110,7 +128,29 @@ def check_queue_arguments(
     if kind != "classic" and exclusive:
         raise PreconditionFailed(f"invalid property 'exclusive-owner' for {subject}")
     if kind != "classic" and not durable:
-        raise PreconditionFailed(f"invalid property 'non-durable' for {subject}")
+        raise PreconditionFailed(f"invalid property 'non-durable' for {subject}").explained(
+            "durable",
+            f"a queue of the type {kind} must be durable",
+            lead=f"invalid property 'non-durable' for {subject}",
+        )
+
+
+def _invalid_argument(key: str, subject: str, error: str, cause: str = "") -> PreconditionFailed:
+    """`cause` is needed unless `error` is in plain words."""
+    lead = f"invalid arg '{key}' for {subject}"
+    return PreconditionFailed(f"{lead}: {error}").explained(key, cause or error.strip('"'), lead=lead)
+
+
+def _plain_cause(values: Values, value: object, error: str) -> str:
+    """Warren's own errors are quoted sentences. RabbitMQ's are Erlang terms, or name the types of AMQP."""
+    if error == "routing_key_but_no_dlx_defined":
+        return "it needs x-dead-letter-exchange too"
+    if error.startswith('"') and not error.startswith(('"expected integer', '"Invalid value')):
+        return error.strip('"')
+    expected = f"one of {', '.join(values.choices)}" if values.choices else values.text
+    if values.kind == "count":
+        expected = f"a whole number without separators ({expected})"
+    return f"'{show(value)}' is not valid: expected {expected}"
 
 
 def _refuse_for_type(kind: str, subject: str, keys: list[str]) -> None:
@@ -120,6 +160,10 @@ def _refuse_for_type(kind: str, subject: str, keys: list[str]) -> None:
         )
         raise PreconditionFailed(
             f"invalid arg '{keys[0]}' for {subject} of queue type rabbit_{kind}_queue{advice}"
+        ).explained(
+            keys[0],
+            f"a queue of the type {kind} does not take it{advice}",
+            lead=f"invalid arg '{keys[0]}' for {subject}",
         )
 
 
@@ -132,7 +176,7 @@ def _refuse_conflicts(subject: str, arguments: Arguments, given: Arguments) -> N
             and not DORMANT_IN_OLD_QUEUES.isdisjoint(pair)
             and (names := [each for each in pair if each in given])
         ):
-            raise PreconditionFailed(f"invalid arg '{names[0]}' for {subject}: \"{advice}\"")
+            raise _invalid_argument(names[0], subject, f'"{advice}"')
 
 
 def check_limits_have_key(record: QueueRecord, given: Arguments) -> None:
@@ -144,7 +188,7 @@ def check_limits_have_key(record: QueueRecord, given: Arguments) -> None:
         has_key = "x-fair-by" in given or "x-order-by" in given  # a wrong one has its own error
         if not (winner or has_key) and given.get(loser) is not None:
             subject = describe_queue(record.vhost, record.name)
-            raise PreconditionFailed(f"invalid arg '{loser}' for {subject}: \"{advice}\"")
+            raise _invalid_argument(loser, subject, f'"{advice}"')
 
 
 def refuse_temporary_stream(
@@ -166,9 +210,7 @@ def merge_online_arguments(record: QueueRecord, updates: Arguments, version: int
     for key in updates:
         row = known_arguments(version).get(key)
         if row is None or row.change is Change.REFUSED or (row.is_streams_only and record.type != "stream"):
-            raise PreconditionFailed(
-                f"invalid arg '{key}' for {subject}: it cannot change while the queue runs"
-            )
+            raise _invalid_argument(key, subject, "it cannot change while the queue runs")
     merged = {**decode_table(record.online), **updates}
     online = {key: value for key, value in merged.items() if value is not None}
     # A value that an older release has stored unchecked must not block changes of other arguments.
@@ -198,7 +240,11 @@ def check_alternate(vhost: str, name: str, arguments: Arguments) -> None:
     alternate = arguments.get("alternate-exchange", "")
     if not isinstance(alternate, str):
         kind, subject = type_name(alternate), describe_exchange(vhost, name)
-        raise PreconditionFailed(f"invalid type '{kind}' for arg 'alternate-exchange' in {subject}")
+        raise PreconditionFailed(
+            f"invalid type '{kind}' for arg 'alternate-exchange' in {subject}"
+        ).explained(
+            "alternate-exchange", _NOT_AN_EXCHANGE, lead=f"invalid arg 'alternate-exchange' for {subject}"
+        )
 
 
 def locked_error(record: QueueRecord) -> ResourceLocked:

@@ -63,6 +63,6 @@ def login_failed(reason: str) -> ApiError:
     return ApiError(401, "not_authorized", reason if reason == PASSWORDS_OFF_TEXT else "Login failed")
 
 
-def not_allowed(reason: str) -> ApiError:
-    """401 for a caller who is authenticated but not authorized."""
-    return ApiError(401, "not_authorised", reason)
+def not_allowed(reason: str, fields: Mapping[str, str] | None = None) -> ApiError:
+    """401 for a caller who is authenticated but not authorized. With `fields`, no permission would help."""
+    return ApiError(401, "not_authorised", reason, fields)

@@ -6,6 +6,7 @@ like that of any other.
 """
 
 import asyncio
+from copy import copy
 from typing import Any, Final
 
 from node.broker.metadata.conditions import ConditionFailed
@@ -70,9 +71,9 @@ class InProcessConnection(ProtocolConnection[Any]):
         return 0
 
     def _error_for_caller(self, error: AmqpError) -> AmqpError:
-        """A copy without the session's traceback. Its text is cut as for a client of AMQP."""
-        if isinstance(error, ConditionFailed):
-            return ConditionFailed(error.text)
+        """A copy without the session's traceback. A text that is meant for AMQP is cut as for its clients."""
+        if isinstance(error, ConditionFailed) or error.explanation is not None:
+            return copy(error)
         kind = AmqpError.by_reply_code.get(error.reply_code, InternalError)
         return kind(error.reply_text.removeprefix(f"{kind.reply_name} - "))
 
@@ -91,7 +92,7 @@ class InternalClient(InternalTransport):
             self._core.requests += events
             self._send(WAKEUP_BYTE)
         if isinstance(reply := await self._replies.get(), AmqpError):
-            raise type(reply)(reply.text)  # `reply` itself would form a cycle with this frame
+            raise copy(reply)  # `reply` itself would form a cycle with this frame
         return reply
 
     def writelines(self, _bells: object) -> None:

@@ -394,6 +394,10 @@ async def _to_response(
 
 
 def _api_error(error: Exception) -> errors.ApiError:
+    if isinstance(error, AmqpError) and error.explanation is not None:
+        field, cause, reason = error.explanation
+        refuse = errors.not_allowed if isinstance(error, AccessRefused) else errors.bad_request
+        return refuse(reason, {field: cause})
     if isinstance(error, AccessRefused | NotAllowed):
         is_undecided = error.text.endswith(UNANSWERED_SUFFIX)  # of an internal client
         return errors.auth_unavailable() if is_undecided else errors.not_allowed("Access refused.")

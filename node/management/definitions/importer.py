@@ -51,7 +51,7 @@ async def run_import(
         (step, command, step.section.charge) for step in drain(plan.steps) for command in step.commands
     )
     refused = await map_cooperatively(
-        lambda each: Remark.on(each[0].section, each[0].entity, each[1].text),
+        lambda each: Remark.on(each[0].section, each[0].entity, each[1].plain_text),
         await administration.commit_imports(caller, text, changes, count, is_growth=is_growth),
     )
     await pause_queues(

@@ -228,7 +228,7 @@ class _Planner:
                 commands = section.commands(entity)
                 section.try_encoding(entity, commands)
         except AmqpError as error:
-            reason = error.text.strip().splitlines()[-1]
+            reason = error.plain_text.strip().splitlines()[-1]
         except UnicodeEncodeError:
             raise InvalidDefinitions(f"no valid Unicode in {describe(entity)}") from None
         if reason:

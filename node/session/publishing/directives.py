@@ -210,7 +210,10 @@ def _check_expiration(text: str) -> None:
         if 0 <= ttl_ms <= EXPIRY_MS_MAX:
             return
         reason = f"{{value_negative,{ttl_ms}}}" if ttl_ms < 0 else f"{{value_too_large,{ttl_ms}}}"
-    raise PreconditionFailed(f"invalid expiration '{text}': {reason}")
+    lead = f"invalid expiration '{text}'"
+    raise PreconditionFailed(f"{lead}: {reason}").explained(
+        "expiration", "expected whole milliseconds without separators, from 0 to ten years", lead=lead
+    )
 
 
 def _erlang_string(text: str) -> str:

@@ -231,7 +231,7 @@ def test_dry_run_shows_the_difference_and_changes_nothing(api: ApiDriver) -> Non
         ({"queues": [QUEUE | {"durable": False}]}, "it is there with other properties, and stays as it is"),
         (
             {"queues": [QUEUE | {"name": "s", "arguments": {"x-queue-type": "jms"}}]},
-            "invalid arg 'x-queue-type' for queue 's' in vhost '/': \"unsupported queue type 'jms'\"",
+            "invalid arg 'x-queue-type' for queue 's' in vhost '/': unsupported queue type 'jms'",
         ),
         ({"exchanges": [EXCHANGE | {"name": "r", "type": "x-none"}]}, "unknown exchange type 'x-none'"),
         ({"bindings": [BINDING | {"destination": "none"}]}, "there is no queue 'none'"),

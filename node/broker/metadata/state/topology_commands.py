@@ -16,6 +16,7 @@ from node.broker.metadata.declare_checks import (
     are_valid_as_given,
     check_alternate,
     check_name_prefix,
+    check_not_default,
     check_queue_arguments,
     check_same_exchange,
     check_same_queue,
@@ -89,7 +90,7 @@ class TopologyCommands(MetadataPart):
     ) -> ExchangeDeclared:
         host = self._context.require_vhost(vhost)
         kind = ExchangeType.find(exchange_type, self._context.version)
-        _check_not_default(name)
+        check_not_default(name)
         table = decode_table(arguments)
         requested = ExchangeRecord(0, vhost, name, exchange_type, durable, auto_delete, internal, table)
         node = self._exchange(host, name)
@@ -111,9 +112,11 @@ class TopologyCommands(MetadataPart):
         self, meta: ApplyContext, vhost: str, name: str, if_unused: bool
     ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
-        _check_not_default(name)
+        check_not_default(name)
         if name.startswith(RESERVED_PREFIX):
-            raise AccessRefused(f"deletion of system {describe_exchange(vhost, name)} not allowed")
+            raise AccessRefused(f"deletion of system {describe_exchange(vhost, name)} not allowed").explained(
+                "name", f"exchanges whose names begin with '{RESERVED_PREFIX}' belong to the broker, and stay"
+            )
         node = host.exchanges.get(name)
         if node is None:
             return
@@ -134,7 +137,7 @@ class TopologyCommands(MetadataPart):
         session: int,
     ) -> None:
         host = self._context.require_vhost(vhost)
-        _check_not_default(exchange)
+        check_not_default(exchange)
         source = self._require_exchange(host, exchange)
         target = host.queues.get(queue)
         if target is None:
@@ -146,8 +149,8 @@ class TopologyCommands(MetadataPart):
         self, meta: ApplyContext, vhost: str, destination: str, source: str, key: str, arguments: bytes
     ) -> None:
         host = self._context.require_vhost(vhost)
-        _check_not_default(source)
-        _check_not_default(destination)
+        check_not_default(source)
+        check_not_default(destination)
         node = self._require_exchange(host, source)
         target = self._require_exchange(host, destination)
         if is_event_exchange(vhost, destination):
@@ -179,7 +182,7 @@ class TopologyCommands(MetadataPart):
         session: int,
     ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
-        _check_not_default(exchange)
+        check_not_default(exchange)
         binding = (False, queue, key, arguments)
         node, target = host.exchanges.get(exchange), host.queues.get(queue)
         if target is not None and node is not None and binding in node.outgoing:
@@ -191,8 +194,8 @@ class TopologyCommands(MetadataPart):
         self, meta: ApplyContext, vhost: str, destination: str, source: str, key: str, arguments: bytes
     ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
-        _check_not_default(source)
-        _check_not_default(destination)
+        check_not_default(source)
+        check_not_default(destination)
         return _unbind(host, source, (True, destination, key, arguments))
 
     # queues
@@ -277,11 +280,8 @@ def _check_owner(queue: QueueNode, owner: tuple[int, int]) -> None:
         raise locked_error(queue.record)
 
 
-def _check_not_default(exchange: str) -> None:
-    if not exchange:
-        raise AccessRefused("operation not permitted on the default exchange")
-
-
 def _check_not_reserved(kind: str, name: str) -> None:
     if name.startswith(RESERVED_PREFIX):
-        raise AccessRefused(f"{kind} name '{name}' contains reserved prefix 'amq.*'")
+        raise AccessRefused(f"{kind} name '{name}' contains reserved prefix 'amq.*'").explained(
+            "name", f"names that begin with '{RESERVED_PREFIX}' are reserved for the broker: choose another"
+        )

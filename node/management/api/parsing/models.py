@@ -67,7 +67,8 @@ class Model(BaseModel):
             or context.get("expected")
             or _EXPECTED_BY_ERROR_TYPE.get(first["type"], "valid")
         )
-        raise errors.bad_request(f"{first['loc'][0]} must be {expected}")
+        field = str(first["loc"][0])
+        raise errors.bad_request(f"{field} must be {expected}", {field: f"must be {expected}"})
 
 
 class ExactModel(Model):

@@ -94,7 +94,12 @@ def test_queue_is_declared(api: ApiDriver) -> None:
 @pytest.mark.parametrize(
     ("path", "body", "status", "reason"),
     [
-        ("queues/%2F/amq.mine", {}, 401, "Access refused."),
+        (
+            "queues/%2F/amq.mine",
+            {},
+            401,
+            "names that begin with 'amq.' are reserved for the broker: choose another",
+        ),
         ("queues/none/q", {}, 404, "vhost_not_found"),
         ("queues/%2F/q", {"durable": "maybe"}, 400, "durable must be true or false, not 'maybe'"),
         ("queues/%2F/q", {"arguments": [1]}, 400, "arguments must be an object"),
