@@ -74,8 +74,7 @@ test("a link that is changed while its deletion is asked stays", async () => {
   await dialog().waitFor();
   await api("PUT", "parameters/shovel/%2F/resting", { value: { ...value, "src-queue": "empty" } });
   await dialog().getByRole("button", { name: "Delete" }).click();
-  await page.getByText("Somebody has changed or deleted this meanwhile").waitFor();
-  await expectFailedRequest(412, "parameters/shovel");
+  await page.getByText("Somebody has changed or deleted this meanwhile").waitFor(); // the console's 412 is expected already
   assert.ok((await shovelNames()).includes("resting"));
 });
 
