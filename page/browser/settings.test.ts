@@ -94,6 +94,7 @@ test("a policy that is changed during the question is not deleted", async () => 
 test("a new operator policy does not replace one of its name", async () => {
   await putPolicy("bounds", { "max-length": 1 }, "operator-policies");
   await visit("#/admin/operator-policies/new");
+  assert.equal(await field("Apply to").locator("option[value=exchanges]").count(), 0);
   await field("Name").fill("bounds");
   await field("Pattern").fill("^other$");
   await field("max-length").fill("2");
@@ -168,6 +169,34 @@ test("an error stands at its field, in plain words", async () => {
   await button("Add queue").click();
   await page.getByRole("alert").getByText(/reserved/).first().waitFor();
   await expectFailedRequest(401, "/queues/%2F/amq.mine");
+});
+
+test("so does one in a policy", async () => {
+  await visit("#/admin/policies/new");
+  await field("Name").fill("wrong");
+  await button("Save").click();
+  await page.getByText("A policy must set at least one key.").waitFor();
+  await field("max-length").fill("1,000");
+  await field("message-ttl").fill("-1");
+  await button("Save").click();
+  await errorAt("max-length").getByText("whole number").waitFor();
+  await errorAt("message-ttl").getByText("0 to ten years").waitFor();
+  assert.equal(await page.getByText("<<").count(), 0);
+  await expectFailedRequest(400, "/policies/%2F/wrong");
+  await field("Priority").fill("high");
+  await button("Save").click();
+  await errorAt("Priority").getByText(/number|integer/).waitFor();
+});
+
+test("a policy for quorum queues takes an overflow and the default exchange", async () => {
+  await visit("#/admin/policies/new");
+  await field("Name").fill("quorum");
+  await field("Apply to").selectOption("quorum_queues");
+  await field("overflow").selectOption("reject-publish");
+  await field("dead-letter-exchange").fill('""');
+  await button("Save").click();
+  await page.getByRole("heading", { name: "quorum" }).waitFor();
+  assert.deepEqual(await definition("quorum"), { overflow: "reject-publish", "dead-letter-exchange": "" });
 });
 
 test("a user with only the tag management gives a new queue any argument", async () => {

@@ -1,5 +1,5 @@
 /** Dry runs: which settings a change would alter, what overrides the rest, and what it would drop or switch off. */
-import { request, type RequestOptions } from "./client";
+import { ApiError, request, type RequestOptions } from "./client";
 
 export interface Warning {
   /** Such as "queue". */
@@ -55,5 +55,11 @@ export interface Write {
 }
 
 export function writeOf(path: readonly string[], options: RequestOptions): Write {
-  return { preview: () => dryRun(path, options), make: () => request(path, options) };
+  return { preview: () => dryRun(path, options).catch(inPlainWords), make: () => request<void>(path, options).catch(inPlainWords) };
+}
+
+/** The reason for an invalid policy is RabbitMQ's, with Erlang terms. The texts of its fields are for people. */
+function inPlainWords(error: unknown): never {
+  if (!(error instanceof ApiError) || Object.keys(error.fields).length === 0) throw error;
+  throw new ApiError(400, Object.entries(error.fields).map(([name, text]) => `${name}: ${text}`).join("; "), error.fields);
 }

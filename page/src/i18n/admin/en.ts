@@ -109,6 +109,7 @@ export const admin = {
     priority: "Priority",
     priorityHint: "Only one policy applies: the highest, or the oldest among equals.",
     sets: "Definition",
+    empty: "A policy must set at least one key.",
     groups: {
       limits: "Size and age",
       rates: "Rates and fairness",

@@ -109,6 +109,7 @@ export const admin: AdminTexts = {
     priority: "우선순위",
     priorityHint: "정책은 하나만 적용됩니다. 우선순위가 가장 높은 것, 같으면 가장 오래된 것입니다.",
     sets: "설정 내용",
+    empty: "정책에는 키가 하나 이상 있어야 합니다.",
     groups: {
       limits: "크기와 보관 시간",
       rates: "속도와 공정성",

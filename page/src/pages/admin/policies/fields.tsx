@@ -76,12 +76,16 @@ export function PolicyFields({ kind, policy, fixRef }: Props) {
 
 /** The policy that the fields describe, which have begun with `before`. */
 export function policyOf(values: Values, before: Policy): PolicyBody {
+  const definition = definitionOf(values, before.definition);
+  if (Object.keys(definition).length === 0) throw new Error(t.value.admin.policies.empty);
+  // An input drops line breaks.
+  const isSamePattern = values["pattern"] === before.pattern.replace(/[\r\n]/g, "");
   return {
     vhost: values["vhost"]!,
     name: values["name"] ?? before.name,
-    pattern: values["pattern"],
+    pattern: isSamePattern ? before.pattern : values["pattern"],
     "apply-to": values["apply-to"],
     priority: numberOrText(values["priority"] || "0"),
-    definition: definitionOf(values, before.definition),
+    definition,
   };
 }
