@@ -210,6 +210,13 @@ class Values(NamedTuple):
     choices: tuple[str, ...] = ()
     rank: Callable[[Any], int | None] = _rank_number  # lower for a stricter limit, and None for no limit
 
+    @property
+    def in_words(self) -> str:
+        """What is valid, to follow "expected" in an error."""
+        if self.choices:
+            return f"one of {', '.join(self.choices)}"
+        return f"a whole number without separators ({self.text})" if self.kind == "count" else self.text
+
     def expecting(self, expected: str) -> "Values":
         """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
         return self._replace(check=lambda *given: self.check(*given) and f'"expected {expected}"')

@@ -147,10 +147,7 @@ def _plain_cause(values: Values, value: object, error: str) -> str:
         return "it needs x-dead-letter-exchange too"
     if error.startswith('"') and not error.startswith(('"expected integer', '"Invalid value')):
         return error.strip('"')
-    expected = f"one of {', '.join(values.choices)}" if values.choices else values.text
-    if values.kind == "count":
-        expected = f"a whole number without separators ({expected})"
-    return f"'{show(value)}' is not valid: expected {expected}"
+    return f"'{show(value)}' is not valid: expected {values.in_words}"
 
 
 def _refuse_for_type(kind: str, subject: str, keys: list[str]) -> None:

@@ -28,6 +28,7 @@ from node.broker.metadata.policies.definition import (
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import CONFINED_POLICY, POLICY_COMPONENT, ExchangeRecord, QueueRecord
 from node.broker.quantities import normalize_definition
+from node.broker.queue_arguments import QUEUE_ARGUMENTS, argument_of_policy_key
 from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.links.federation.upstreams import policy_errors
@@ -259,7 +260,7 @@ def _deletion_proposal(request: ApiRequest, *, is_operator: bool) -> ProposedCha
 def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
     """Validation errors by field: the pattern, and each key of the definition."""
     invalid = {
-        key: f"{json.dumps(value)} {problem}{_suggestion(key, is_operator=is_operator)}"
+        key: f"{json.dumps(value)} {problem}{_advice(key, problem, is_operator=is_operator)}"
         for key, value in body.definition.items()
         if (problem := validation_error(key, value, is_operator=is_operator))
     }
@@ -270,7 +271,11 @@ def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
     return invalid
 
 
-def _suggestion(key: str, *, is_operator: bool) -> str:
+def _advice(key: str, problem: str, *, is_operator: bool) -> str:
+    """What to write instead. Only the problems of RabbitMQ's own keys lack that."""
+    row = QUEUE_ARGUMENTS.get(argument_of_policy_key(key))
+    if row is not None and is_known_key(key, is_operator=is_operator):
+        return "" if "expected" in problem else f": expected {row.values.in_words}"
     meant = None if is_known_key(key, is_operator=False) else nearest_policy_key(key)
     return f": did you mean {meant}?" if meant and is_known_key(meant, is_operator=is_operator) else ""
 

@@ -84,7 +84,8 @@ def test_error_names_each_invalid_field(api: ApiDriver) -> None:
         400,
         {
             "pattern": "invalid pattern '(': missing )",
-            "max-length": '"many" is not a valid maximum length',
+            "max-length": '"many" is not a valid maximum length: '
+            "expected a whole number without separators (messages, from 0)",
             "cups": "2 cannot be set: such a policy has no setting with this name",
         },
     )
