@@ -47,12 +47,12 @@ test("a pattern for routing keys shows those of the bindings", async () => {
   await page.getByRole("cell", { name: "^order", exact: true }).waitFor();
 });
 
-test("what is wrong with a limit stands beside it, and the others are set", async () => {
+test("what is wrong with a limit stands beside it", async () => {
   const form = page.getByRole("form", { name: "Limits" });
   await form.getByLabel("Connections").fill("5");
   await form.getByLabel("Channels per node").fill("many");
   await form.getByRole("button", { name: "Save" }).click();
-  await form.getByText("value must be an integer").waitFor();
+  await form.locator(".field", { hasText: "Channels per node" }).getByText(/integer|number/).waitFor();
   await expectFailedRequest(400, "/api/user-limits/");
   assert.equal(await form.getByLabel("Connections").inputValue(), "5");
   await form.getByLabel("Channels per node").fill("");
@@ -66,7 +66,7 @@ test("what is wrong with a limit stands beside it, and the others are set", asyn
 test("a user is deleted after a confirmation", async () => {
   await page.getByRole("button", { name: "Delete user" }).click();
   const question = page.getByRole("dialog");
-  assert.match((await question.textContent()) ?? "", /Delete user “<img src=x onerror=alert\(1\)>”\?/);
+  assert.match((await question.textContent()) ?? "", /Delete user “<img src=x onerror=alert\(1\)>” with all permissions/);
   await question.getByRole("button", { name: "Delete user" }).click();
   await page.getByRole("heading", { name: "Users" }).waitFor();
   await page.getByRole("link", { name: "guest" }).waitFor();
@@ -188,7 +188,7 @@ test("an import shows what would change, and then changes it", async () => {
   await checkPage("import");
   await page.getByRole("button", { name: "Import definitions" }).click();
   await page.getByText("Definitions imported.").waitFor();
-  await page.getByText("Nothing would change.").waitFor();
+  assert.deepEqual((await numbers.locator("dd").allTextContents()).map(Number), status);
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

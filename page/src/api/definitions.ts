@@ -18,14 +18,11 @@ export interface ImportWarning extends Entity {
   reason: string;
 }
 
-/** Entries of a file that are skipped or have no effect. Older nodes send only `left_out`. */
-export interface ImportWarnings extends Effects {
-  left_out: ImportWarning[];
-  no_effect?: ImportWarning[];
-}
-
 /** What an import would do. */
-export interface Plan extends ImportWarnings {
+export interface Plan extends Effects {
+  /** Entries of the file that are skipped. */
+  left_out: ImportWarning[];
+  no_effect: ImportWarning[];
   changes: Change[];
   /** The number of unchanged entities, by kind. */
   same: Record<string, number>;
@@ -40,9 +37,8 @@ export function planImport(file: Blob, vhost: string): Promise<Plan> {
   return request(pathOf(vhost), { method: "POST", query: { dry_run: "true" }, body: file });
 }
 
-/** null: no warnings. */
-export function importDefinitions(file: Blob, vhost: string): Promise<ImportWarnings | null> {
-  return request(pathOf(vhost), { method: "POST", body: file });
+export async function importDefinitions(file: Blob, vhost: string): Promise<void> {
+  await request(pathOf(vhost), { method: "POST", body: file });
 }
 
 function pathOf(vhost: string): string[] {

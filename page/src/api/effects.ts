@@ -6,6 +6,8 @@ export interface Warning {
   kind: string;
   vhost: string;
   name: string;
+  /** Such as "locks_out". */
+  effect: string;
   reason: string;
 }
 

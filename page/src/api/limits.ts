@@ -1,5 +1,5 @@
 /** Limits of users and of virtual hosts. */
-import { ApiError, request } from "./client";
+import { request, requestTagged, type Tagged } from "./client";
 
 export type Scope = "user" | "vhost";
 
@@ -10,25 +10,21 @@ export const LIMITS = {
 
 export type LimitName = (typeof LIMITS)[Scope][number];
 
-/** A publish rate that is no whole number in a second is a text, such as `100/m`. */
-export async function loadLimits(of: Scope, name: string, signal: AbortSignal): Promise<Record<string, number | string>> {
-  const [row] = await request<{ value: Record<string, number | string> }[]>([`${of}-limits`, name], { signal });
-  return row?.value ?? {};
+export interface Limits extends Tagged {
+  /** A publish rate that is no whole number in a second is a text, such as `100/m`. */
+  values: Partial<Record<LimitName, number | string>>;
 }
 
-/** Set limits from form input; an empty value removes the limit. The error has a field for each rejected one. */
-export async function setLimits(of: Scope, name: string, limits: ReadonlyMap<LimitName, string>): Promise<void> {
-  const errors: Record<string, string> = {};
-  for (const [limit, value] of limits) {
-    const change = value === "" ? { method: "DELETE" } as const : { method: "PUT", body: { value: numberOrText(value) } } as const;
-    try {
-      await request([`${of}-limits`, name, limit], change);
-    } catch (error) {
-      if (!(error instanceof ApiError) || error.status !== 400) throw error;
-      errors[limit] = error.message;
-    }
-  }
-  if (Object.keys(errors).length > 0) throw new ApiError(400, "", errors);
+export async function loadLimits(of: Scope, name: string, signal?: AbortSignal): Promise<Limits> {
+  // A list of at most one row.
+  const { 0: row, etag } = await requestTagged<{ value: Limits["values"] }[]>([`${of}-limits`, name], signal === undefined ? {} : { signal });
+  return { values: row?.value ?? {}, etag };
+}
+
+/** Sets all of these limits or none. An empty input removes its limit. The error has a field for each invalid one. */
+export function setLimits(of: Scope, name: string, inputs: readonly (readonly [string, string])[], { etag }: Tagged): Promise<void> {
+  const value = Object.fromEntries(inputs.map(([limit, input]) => [limit, input.trim() === "" ? null : numberOrText(input)]));
+  return request([`${of}-limits`, name], { method: "PATCH", body: { value }, ifMatch: etag });
 }
 
 /** Input that is no integer stays text, for the node to read or to reject. */

@@ -7,10 +7,12 @@ interface Props {
   /** The file name. */
   name: string;
   label?: string;
+  /** It is what its card is for, and so looks like any other button. */
+  isProminent?: boolean;
   load: () => Promise<Blob>;
 }
 
-export function Download({ name, label, load }: Props) {
+export function Download({ name, label, isProminent = false, load }: Props) {
   const [error, setError] = useState("");
   async function save() {
     try {
@@ -27,7 +29,7 @@ export function Download({ name, label, load }: Props) {
   }
   return (
     <>
-      <button type="button" class="quiet copy" onClick={save}>{label ?? t.value.download}</button>
+      <button type="button" class={isProminent ? "" : "quiet copy"} onClick={save}>{label ?? t.value.download}</button>
       <span role="alert" class="error">{error}</span>
     </>
   );

@@ -31,11 +31,16 @@ interface Props<T> extends Omit<FormProps, "onSubmit" | "formRef" | "children"> 
   buttons?: ComponentChildren;
   /** After the form: what acts on the version that it shows, such as a button that deletes it. */
   below?: (base: T) => ComponentChildren;
+  /** The fields begin with input that the user has typed before, so the form counts as edited. */
+  hasInput?: boolean;
+  /** The input is saved or discarded. */
+  onRestart?: () => void;
   /** The fields. They start afresh with each version, so they may keep their own state. */
   children: (base: T) => ComponentChildren;
 }
 
-export function EditForm<T extends Tagged>({ load, onSave, onInput, action, buttons, below, children, ...attributes }: Props<T>) {
+export function EditForm<T extends Tagged>(props: Props<T>) {
+  const { load, onSave, onInput, action, buttons, below, hasInput = false, onRestart, children, ...attributes } = props;
   const texts = t.value.forms;
   const latest = useJob(load, () => false);
   const [edited, setEdited] = useState<T | null>(null);
@@ -45,17 +50,19 @@ export function EditForm<T extends Tagged>({ load, onSave, onInput, action, butt
   const form = useRef<HTMLFormElement>(null);
   const initial = useRef<Values>({});
   useLayoutEffect(() => { initial.current = form.current ? valuesOf(form.current) : {}; }, [version]);
+  useLayoutEffect(() => { if (hasInput) setEdited(base); }, [hasInput, base]);
   if (base === null) return <LoadStatus of={latest} />;
 
   function restart() {
     setEdited(null);
     setRestarts((old) => old + 1);
+    onRestart?.();
   }
 
   async function save(values: Values, submission: Submission): Promise<unknown> {
     const names = Object.keys({ ...initial.current, ...values });
     const changed = new Set(names.filter((name) => values[name] !== initial.current[name]));
-    if (changed.size === 0 && submission.button === "") {
+    if (changed.size === 0 && !hasInput && submission.button === "") {
       restart();
       return Promise.reject(new Error(texts.unchanged));
     }

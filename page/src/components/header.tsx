@@ -1,5 +1,6 @@
 /** The top bar: navigation, the search for a message, and a menu with the user's preferences. */
 import { signOut } from "../api/logins";
+import { useOwnTags } from "../hooks/own-tags";
 import { t } from "../i18n";
 import { linkTo, route } from "../state/router";
 import { isMonitor, isPolicymaker, login, maySeeLinks } from "../state/session";
@@ -14,6 +15,7 @@ const DEFAULT_NAME = "warren";
 
 /** A standby has no pages to offer. */
 export function Header({ cluster, hasMqtt, isStandby }: { cluster: string; hasMqtt: boolean; isStandby: boolean }) {
+  useOwnTags();
   const current = route.value.path[0] ?? "overview";
   const user = login.value?.user ?? "";
   const isShown: Record<string, boolean> = { mqtt: hasMqtt, links: maySeeLinks(), cluster: isMonitor(), admin: isPolicymaker() };

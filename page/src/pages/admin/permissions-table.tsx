@@ -1,6 +1,5 @@
 /** Permissions as rows: those of a user, or those in a virtual host. */
-import type { Permission } from "../../api/users";
-import { clearPermission } from "../../api/users";
+import { clearPermission, type Permission } from "../../api/permissions";
 import { ConfirmButton } from "../../components/confirm-button";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
@@ -32,6 +31,7 @@ export function PermissionsTable({ permissions, first, onEdit, onRemoved }: Prop
                   <button type="button" aria-label={`${change}: ${each[first]}`} onClick={() => onEdit(each)}>{change}</button>
                 )}
                 <ConfirmButton
+                  name="revoke-permissions"
                   isPlain
                   action={remove}
                   label={`${remove}: ${each[first]}`}

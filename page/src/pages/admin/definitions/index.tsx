@@ -17,10 +17,16 @@ export function DefinitionsPage() {
         <p class="hint">{texts.exportAbout}</p>
         <div class="row">
           <ScopeSelect label={texts.of} value={vhost} onChange={setVhost} />
-          <Download name="definitions.json" load={() => exportDefinitions(vhost)} />
+          <Download name={fileNameOf(vhost)} isProminent load={() => exportDefinitions(vhost)} />
         </div>
       </section>
       <Import />
     </>
   );
+}
+
+/** The file of a virtual host can only be imported into one, so its name tells it from that of a cluster. */
+function fileNameOf(vhost: string): string {
+  if (vhost === "") return "definitions-cluster.json";
+  return `definitions-vhost-${vhost === "/" ? "default" : vhost}.json`;
 }

@@ -1,33 +1,43 @@
-/** The result of a dry run: counts, then the entities that are skipped, ineffective, changed or added. */
-import type { Change, Plan, Entity } from "../../../api/definitions";
+/** What an import would do, or has done: counts, then the entities that are skipped, ineffective, changed or added. */
+import type { Change, Plan } from "../../../api/definitions";
 import { EffectsView } from "../../../components/effects";
 import { Stat } from "../../../components/stat";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
-import { differencesOf, nameOf } from "./diff";
+import { differencesOf, nameOf, passwordChangeOf } from "./diff";
 
 const SHOWN_MAX = 200;
 
-export function PlanView({ plan }: { plan: Plan }) {
-  const { counts, titles, nothing, secret } = t.value.admin.definitions;
-  const [added, changed] = (["add", "change"] as const).map((action) => plan.changes.filter((each) => each.action === action));
-  const noEffect = plan.no_effect ?? [];
+interface Props {
+  plan: Plan;
+  /** After the import: the changes that it has not made. The plan then has only the others. */
+  missing?: readonly Change[] | undefined;
+}
+
+export function PlanView({ plan, missing }: Props) {
+  const { counts, titles, nothing, ...texts } = t.value.admin.definitions;
+  const isPreview = missing === undefined;
+  const words = isPreview ? texts.planned : texts.made;
+  const added = plan.changes.filter((each) => each.action === "add");
+  const changed = plan.changes.filter((each) => each.action === "change");
   const same = Object.values(plan.same).reduce((sum, each) => sum + each, 0);
   return (
     <>
       <dl class="numbers">
-        <Stat name={counts.add} value={added!.length} />
-        <Stat name={counts.change} value={changed!.length} />
+        <Stat name={words.counts.add} value={added.length} />
+        <Stat name={words.counts.change} value={changed.length} />
+        {!isPreview && missing.length > 0 && <Stat name={counts.missing} value={missing.length} />}
         <Stat name={counts.same} value={same} />
         <Stat name={counts.leftOut} value={plan.left_out.length} />
-        <Stat name={counts.noEffect} value={noEffect.length} />
+        <Stat name={counts.noEffect} value={plan.no_effect.length} />
       </dl>
-      {plan.changes.length === 0 && <p class="hint">{nothing}</p>}
-      <EffectsView of={plan} />
+      {isPreview && plan.changes.length === 0 && <p class="hint">{nothing}</p>}
+      {isPreview && <EffectsView of={plan} />}
+      <EntityList title={titles.missing} entities={missing ?? []} shownMax={Infinity} show={() => null} />
       <EntityList title={titles.leftOut} entities={plan.left_out} shownMax={Infinity} show={({ reason }) => <span class="error">{reason}</span>} />
-      <EntityList title={titles.noEffect} entities={noEffect} shownMax={Infinity} show={({ reason }) => reason} />
-      <EntityList title={titles.change} entities={changed!} show={(each) => <Differences of={each} otherwise={secret} />} />
-      <EntityList title={titles.add} entities={added!} show={() => null} />
+      <EntityList title={titles.noEffect} entities={plan.no_effect} shownMax={Infinity} show={({ reason }) => reason} />
+      <EntityList title={words.titles.change} entities={changed} shownMax={Infinity} show={(each) => <Differences of={each} />} />
+      <EntityList title={words.titles.add} entities={added} show={() => null} />
     </>
   );
 }
@@ -46,7 +56,7 @@ function EntityList<T extends { kind: string }>({ title, entities, shownMax = SH
       <summary>{title}</summary>
       <ul class="plain plan">
         {entities.slice(0, shownMax).map((each, number) => (
-          <li key={number}><span class="hint">{each.kind}</span> <strong>{nameOf(each as unknown as Entity)}</strong> {show(each)}</li>
+          <li key={number}><span class="hint">{each.kind}</span> <strong>{nameOf(each)}</strong> {show(each)}</li>
         ))}
       </ul>
       {entities.length > shownMax && <p class="hint">{t.value.admin.definitions.more(count(entities.length - shownMax))}</p>}
@@ -54,8 +64,12 @@ function EntityList<T extends { kind: string }>({ title, entities, shownMax = SH
   );
 }
 
-function Differences({ of, otherwise }: { of: Change; otherwise: string }) {
-  const differences = differencesOf(of);
-  if (differences.length === 0) return <>{otherwise}</>;
-  return <>{differences.map(({ key, before, after }) => <code key={key}>{key}: <del>{before}</del> <ins>{after}</ins></code>)}</>;
+function Differences({ of }: { of: Change }) {
+  const password = passwordChangeOf(of);
+  return (
+    <>
+      {password !== null && <code><ins>{t.value.admin.definitions.password[password]}</ins></code>}
+      {differencesOf(of).map(({ key, before, after }) => <code key={key}>{key}: <del>{before}</del> <ins>{after}</ins></code>)}
+    </>
+  );
 }

@@ -1,34 +1,35 @@
 /** Adds a user, and opens the user's page, where permissions are given. */
 import { addUser } from "../../../api/users";
 import { Field } from "../../../components/field";
-import { linkTo } from "../../../state/router";
-import { formValues, useAction } from "../../../hooks/action";
+import { Form } from "../../../components/form";
+import { NameField } from "../../../components/name-field";
+import { Submit } from "../../../components/submit";
+import { invalidFields, type Values } from "../../../hooks/form";
 import { t } from "../../../i18n";
+import { linkTo } from "../../../state/router";
 import { Tags, tagsIn } from "./tags";
 
 export function NewUser() {
   const texts = t.value.admin.users;
-  const { error, state, run } = useAction();
 
-  async function add(event: SubmitEvent) {
-    const { name = "", password = "", ...tags } = formValues(event);
-    if (await run(() => addUser(name, password, tagsIn(tags)))) location.hash = linkTo(["admin", "users", name]);
+  async function add({ name = "", password = "", ...tags }: Values) {
+    // Basic authentication and URLs end the name at a colon. The name of a certificate may have one.
+    if (name.includes(":") && password !== "") throw invalidFields({ name: texts.colon });
+    await addUser(name, password, tagsIn(tags));
+    location.hash = linkTo(["admin", "users", name]);
   }
 
   return (
     <details class="new">
       <summary>{texts.new}</summary>
-      <form class="card" onSubmit={add}>
+      <Form name="new-user" label={texts.new} class="card" onSubmit={add}>
         <div class="columns">
-          <Field name="name" label={texts.name} required maxLength={255} />
+          <NameField label={texts.name} />
           <Field name="password" label={texts.password} isSecret autocomplete="new-password" hint={texts.passwordHint} />
         </div>
         <Tags of={[]} isTitled />
-        <div class="row">
-          <button type="submit" class="main" disabled={state === "busy"}>{texts.add}</button>
-          <span role="alert" class="error">{error}</span>
-        </div>
-      </form>
+        <Submit action={texts.add} class="main" />
+      </Form>
     </details>
   );
 }

@@ -1,32 +1,21 @@
 /** A user's permissions per vhost, and the form that sets them. */
 import { useState } from "preact/hooks";
-import { loadPermissions, setPermission } from "../../../api/users";
+import { ACTIONS } from "../../../api/own-permissions";
+import { loadPermissions } from "../../../api/permissions";
 import { LoadStatus } from "../../../components/load-status";
-import { PatternField } from "../../../components/pattern-field";
-import { formValues } from "../../../hooks/action";
 import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
 import { PermissionsTable } from "../permissions-table";
-import { FormCard } from "../form-card";
 import { VhostField } from "../vhost-field";
-import { ACTIONS } from "../../../api/own-permissions";
-
-/** The default of a new permission. */
-const ALL = ".*";
+import { GrantForm } from "./grant-form";
 
 export function Permissions({ user }: { user: string }) {
   const texts = t.value.admin.permissions;
-  const live = useLive((signal) => loadPermissions("users", user, signal), "", null);
+  const live = useLive((signal) => loadPermissions("users", user, signal), "");
   const rows = live.value;
-  const [chosen, setVhost] = useState<string | null>(null);
-  const vhost = chosen ?? rows?.[0]?.vhost ?? "/";
-  const existing = rows?.find((each) => each.vhost === vhost);
-
-  async function save(event: SubmitEvent) {
-    const { configure = "", write = "", read = "" } = formValues(event);
-    await setPermission({ user, vhost, configure, write, read });
-    live.reload();
-  }
+  const [vhost, setVhost] = useState<string | null>(null);
+  // Only once: the form must not move to another vhost when the rows change.
+  if (vhost === null && rows !== null) setVhost(rows[0]?.vhost ?? "/");
 
   return (
     <section class="card" aria-labelledby="permissions">
@@ -36,27 +25,18 @@ export function Permissions({ user }: { user: string }) {
       {rows !== null && rows.length > 0 && (
         <PermissionsTable permissions={rows} first="vhost" onEdit={(each) => setVhost(each.vhost)} onRemoved={live.reload} />
       )}
-      {rows !== null && (
-        <FormCard title={existing === undefined ? texts.give : texts.edit(vhost)} action={texts.set} onSave={save} isInner>
-          {() => (
-            <>
-              <p class="hint">{texts.about}</p>
-              <div class="columns">
-                <VhostField value={vhost} onChange={setVhost} />
-                {ACTIONS.map((action) => (
-                  <PatternField
-                    key={JSON.stringify([vhost, action, existing?.[action]])}
-                    name={action}
-                    label={texts[action]}
-                    hint={texts.hints[action]}
-                    value={existing?.[action] ?? ALL}
-                    context={{ vhost }}
-                  />
-                ))}
-              </div>
-            </>
-          )}
-        </FormCard>
+      {vhost !== null && (
+        <GrantForm
+          name="permissions"
+          title={texts.give}
+          action={texts.set}
+          about={texts.about}
+          target={{ user, vhost }}
+          fields={ACTIONS.map((name) => ({ name, label: texts[name], hint: texts.hints[name] }))}
+          onSaved={live.reload}
+        >
+          <VhostField value={vhost} onChange={setVhost} />
+        </GrantForm>
       )}
     </section>
   );

@@ -1,27 +1,24 @@
 /** A user's topic permissions. Collapsed while there are none. */
-import { clearTopicPermission, loadTopicPermissions, setTopicPermission } from "../../../api/users";
-import { useState } from "preact/hooks";
+import { useId, useState } from "preact/hooks";
+import { clearPermission, loadTopicExchanges, loadTopicPermissions } from "../../../api/permissions";
 import { ConfirmButton } from "../../../components/confirm-button";
-import { Field } from "../../../components/field";
-import { PatternField } from "../../../components/pattern-field";
-import { formValues } from "../../../hooks/action";
 import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
-import { FormCard } from "../form-card";
 import { VhostField } from "../vhost-field";
+import { GrantForm } from "./grant-form";
+
+/** Every virtual host has it. */
+const DEFAULT_EXCHANGE = "amq.topic";
 
 export function TopicPermissions({ user }: { user: string }) {
-  const { topics: texts, remove, permissions } = t.value.admin;
-  const live = useLive((signal) => loadTopicPermissions(user, signal), "", null);
-  const [vhost, setVhost] = useState("/");
-  const [exchange, setExchange] = useState("amq.topic");
+  const { topics: texts, change, remove, permissions } = t.value.admin;
+  const live = useLive((signal) => loadTopicPermissions(user, signal), "");
+  const [{ vhost, exchange }, setTarget] = useState({ vhost: "/", exchange: DEFAULT_EXCHANGE });
   const rows = live.value ?? [];
-
-  async function save(event: SubmitEvent) {
-    const { exchange = "", write = "", read = "" } = formValues(event);
-    await setTopicPermission({ user, vhost, exchange, write, read });
-    live.reload();
-  }
+  // A choice, because a permission for a misspelt exchange would restrict nothing.
+  const declared = useLive((signal) => loadTopicExchanges(vhost, signal), vhost).value ?? [];
+  const exchanges = [...new Set([...declared, exchange])].sort();
+  const id = useId();
 
   return (
     <details class="card" open={rows.length > 0}>
@@ -41,12 +38,14 @@ export function TopicPermissions({ user }: { user: string }) {
                   <td><code>{each.write}</code></td>
                   <td><code>{each.read}</code></td>
                   <td class="buttons">
+                    <button type="button" aria-label={`${change}: ${each.exchange}`} onClick={() => setTarget(each)}>{change}</button>
                     <ConfirmButton
+                      name="remove-topic-permission"
                       isPlain
                       action={remove}
                       label={`${remove}: ${each.exchange}`}
-                      question={texts.question(user, each.exchange)}
-                      onConfirm={async () => { await clearTopicPermission(each); live.reload(); }}
+                      question={texts.question(user, each.exchange, each.vhost)}
+                      onConfirm={async () => { await clearPermission(each); live.reload(); }}
                     />
                   </td>
                 </tr>
@@ -55,23 +54,23 @@ export function TopicPermissions({ user }: { user: string }) {
           </table>
         </div>
       )}
-      <FormCard title={texts.set} action={t.value.admin.save} onSave={save} isInner>
-        {() => (
-          <div class="columns">
-            <VhostField value={vhost} onChange={setVhost} />
-            <Field
-              name="exchange"
-              label={texts.exchange}
-              required
-              value={exchange}
-              onInput={(event) => setExchange(event.currentTarget.value)}
-            />
-            {(["write", "read"] as const).map((action) => (
-              <PatternField key={action} name={action} label={texts[action]} value=".*" context={{ vhost, topic: { exchange, user } }} />
-            ))}
-          </div>
-        )}
-      </FormCard>
+      <GrantForm
+        name="topic-permission"
+        title={texts.set}
+        action={t.value.forms.save}
+        about={texts.patterns}
+        target={{ user, vhost, exchange }}
+        fields={[{ name: "write", label: texts.write }, { name: "read", label: texts.read }]}
+        onSaved={live.reload}
+      >
+        <VhostField value={vhost} onChange={(next) => setTarget({ vhost: next, exchange: DEFAULT_EXCHANGE })} />
+        <div class="field">
+          <label for={id}>{texts.exchange}</label>
+          <select id={id} value={exchange} onChange={(event) => setTarget({ vhost, exchange: event.currentTarget.value })}>
+            {exchanges.map((name) => <option key={name} value={name}>{name}</option>)}
+          </select>
+        </div>
+      </GrantForm>
     </details>
   );
 }

@@ -20,7 +20,7 @@ export function VhostsPage() {
             { name: columns.name, column: "name", isText: true },
             { name: columns.description, column: "description", isText: true },
             { name: columns.queues, column: "queues" },
-            { name: columns.messages, column: "messages" },
+            { name: columns.messages, column: "messages_total" },
           ]}
           rows={vhosts}
         >

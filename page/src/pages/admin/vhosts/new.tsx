@@ -1,29 +1,31 @@
 /** Adds a virtual host, and opens its page. */
-import { putVhost } from "../../../api/vhosts";
+import { addVhost } from "../../../api/vhosts";
 import { Field } from "../../../components/field";
-import { linkTo } from "../../../state/router";
-import { formValues } from "../../../hooks/action";
+import { Form } from "../../../components/form";
+import { NameField } from "../../../components/name-field";
+import { Submit } from "../../../components/submit";
+import type { Values } from "../../../hooks/form";
 import { t } from "../../../i18n";
-import { FormCard } from "../form-card";
+import { linkTo } from "../../../state/router";
 
 export function NewVhost() {
   const texts = t.value.admin.vhosts;
-  async function add(event: SubmitEvent) {
-    const { name = "", description = "" } = formValues(event);
-    await putVhost(name, description);
+
+  async function add({ name = "", description = "" }: Values) {
+    await addVhost(name, description);
     location.hash = linkTo(["admin", "vhosts", name]);
   }
+
   return (
     <details class="new">
       <summary>{texts.new}</summary>
-      <FormCard title={texts.new} action={texts.add} onSave={add}>
-        {() => (
-          <div class="columns">
-            <Field name="name" label={texts.name} required maxLength={255} />
-            <Field name="description" label={texts.description} />
-          </div>
-        )}
-      </FormCard>
+      <Form name="new-vhost" label={texts.new} class="card" onSubmit={add}>
+        <div class="columns">
+          <NameField label={texts.name} />
+          <Field name="description" label={texts.description} />
+        </div>
+        <Submit action={texts.add} class="main" />
+      </Form>
     </details>
   );
 }

@@ -1,32 +1,24 @@
 /** One vhost: totals, permissions, description, limits, the firehose and deletion. */
-import { loadPermissions } from "../../../api/users";
-import { deleteVhost, loadVhost, messagesOf, putVhost } from "../../../api/vhosts";
-import { ConfirmButton } from "../../../components/confirm-button";
+import { loadPermissions } from "../../../api/permissions";
+import { changeVhost, loadVhost, messagesOf } from "../../../api/vhosts";
 import { Copy } from "../../../components/copy";
+import { EditForm } from "../../../components/edit-form";
 import { Field } from "../../../components/field";
 import { LoadStatus } from "../../../components/load-status";
 import { Stat } from "../../../components/stat";
-import { linkTo } from "../../../state/router";
-import { formValues } from "../../../hooks/action";
 import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
-import { count } from "../../../i18n/format";
 import { LimitsCard } from "../limits";
 import { PermissionsTable } from "../permissions-table";
-import { FormCard } from "../form-card";
+import { VhostDeletion } from "./deletion";
 import { Firehose } from "./firehose";
 
 export function VhostPage({ name }: { name: string }) {
-  const { vhosts: texts, permissions, save } = t.value.admin;
-  const live = useLive((signal) => loadVhost(name, signal), "");
-  const inside = useLive((signal) => loadPermissions("vhosts", name, signal), "", null);
+  const { vhosts: texts, permissions } = t.value.admin;
+  const load = (signal?: AbortSignal) => loadVhost(name, signal);
+  const live = useLive(load, "");
+  const inside = useLive((signal) => loadPermissions("vhosts", name, signal), "");
   const vhost = live.value;
-
-  /** Reloads, so that the confirmation quotes current numbers. */
-  async function question() {
-    const current = await loadVhost(name);
-    return texts.question(name, count(current.queues), count(messagesOf(current)));
-  }
 
   return (
     <>
@@ -46,20 +38,19 @@ export function VhostPage({ name }: { name: string }) {
             )}
           </section>
           <div class="beside loose">
-            <FormCard title={texts.about} action={save} onSave={(event) => putVhost(name, formValues(event)["description"] ?? "")}>
-              {() => <Field name="description" label={texts.description} defaultValue={vhost.description} />}
-            </FormCard>
+            <EditForm
+              name="vhost-details"
+              title={texts.about}
+              class="card"
+              load={load}
+              onSave={({ description = "" }, { base }) => changeVhost(base, { description }).then(live.reload)}
+            >
+              {({ description }) => <Field name="description" label={texts.description} defaultValue={description} />}
+            </EditForm>
             <LimitsCard of="vhost" name={name} />
           </div>
           <Firehose vhost={vhost} onChange={live.reload} />
-          <section class="card danger-zone row">
-            <ConfirmButton
-              action={texts.delete}
-              question={question}
-              onConfirm={async () => { await deleteVhost(name); location.hash = linkTo(["admin", "vhosts"]); }}
-            />
-            <span class="hint">{texts.deleteAbout}</span>
-          </section>
+          <VhostDeletion vhost={vhost} />
         </>
       )}
     </>
