@@ -145,6 +145,10 @@ class Kind(Generic[Q, E]):
     def purge(self, queue: Q) -> None:
         raise NotImplementedError
 
+    def purge_before(self, queue: Q, end: int, count_max: int) -> int:
+        """Purge the messages that a `PurgeBound` covers. Returns their number."""
+        raise NotImplementedError
+
     def on_released(self, runs: list[Run]) -> None:
         """These runs have left a consumer."""
 

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from node.broker.queues import commands
 from node.broker.queues.state import waiting_letters
 from node.broker.queues.state.waiting_letters import Obstacle
 from node.broker.version import Behaviour
@@ -171,6 +172,14 @@ def test_purge_discards_what_waits() -> None:
     scene = _with_both_kinds_waiting()
     scene.client.call(m.QueuePurge(queue=SOURCE), m.QueuePurgeOk)
     assert scene.fates() == {"abandoned": 2} and scene.holds_nothing()
+
+
+@pytest.mark.parametrize(("end", "fates"), [(1, {}), (1 << 60, {"abandoned": 2})])
+def test_bounded_purge_discards_only_letters_from_before_its_end(end: int, fates: dict[str, int]) -> None:
+    scene = _with_both_kinds_waiting()
+    scene.broker.submit_elsewhere(scene.group, commands.purge(0, scene.uid, commands.PurgeBound(0, end, 0)))
+    scene.broker.run()
+    assert scene.fates() == fates
 
 
 def test_queue_with_waiting_letters_is_not_empty() -> None:

@@ -11,6 +11,7 @@ request id 0 gets no reply. `uid` (u64) identifies a queue, and is assigned by t
 from node.broker.queues.commands.admin import (
     MessageAction,
     MessageRange,
+    PurgeBound,
     QueueConfig,
     backfill,
     change_queue,
@@ -91,6 +92,7 @@ __all__ = [
     "MessageOptions",
     "MessageRange",
     "Parts",
+    "PurgeBound",
     "QueueConfig",
     "Range",
     "TimeColumns",

@@ -23,6 +23,7 @@ from node.broker.queues.commands.framing import (
     Parts,
     decode_exact,
     decode_head,
+    decode_u64_pair,
     frame,
 )
 from node.broker.queues.commands.publishing import EntryTraits
@@ -37,6 +38,7 @@ USER_NAME_BYTES_MAX = 255
 """A longer user name is truncated."""
 
 DELETE = struct.Struct(">QQB")
+BOUNDED_PURGE_STRUCT = struct.Struct(">QQQQQ")
 CHANGE_STRUCT = struct.Struct(">QQQ")
 ONLY_EXPIRIES_BIT = 1 << 63
 """In the last entry of a backfill; see `extend_expiries`."""
@@ -222,9 +224,35 @@ def decode_delete_queue(data: bytes, body: int, end: int) -> tuple[int, int, boo
     return request_id, uid, if_unused, if_empty, counts_all
 
 
-def purge(request_id: int, uid: int) -> Parts:
-    """Drop all ready messages, but not those that clients hold. The reply is as for a deletion."""
-    return frame(CommandKind.PURGE, U64_PAIR.pack(request_id, uid))
+class PurgeBound(NamedTuple):
+    """The messages that a queue had when somebody looked at it.
+
+    Args:
+        generation: of the queue. After a move its messages have other log indexes, and the bound covers none.
+        end: they lie before this log index, or in a stream before this offset.
+        messages: so many were ready. Others from before `end`, such as delayed ones, may have become ready since.
+    """
+
+    generation: int
+    end: int
+    messages: int
+
+
+def purge(request_id: int, uid: int, bound: PurgeBound | None = None) -> Parts:
+    """Drop the ready messages, but not those that clients hold. The reply is as for a deletion.
+
+    A `bound` needs `Behaviour.RELEASE_1_3`.
+    """
+    if bound is None:
+        return frame(CommandKind.PURGE, U64_PAIR.pack(request_id, uid))
+    return frame(CommandKind.PURGE, BOUNDED_PURGE_STRUCT.pack(request_id, uid, *bound))
+
+
+def decode_purge(data: bytes, body: int, end: int, version: int) -> tuple[int, int, PurgeBound | None]:
+    if version < Behaviour.RELEASE_1_3 or end - body != BOUNDED_PURGE_STRUCT.size:
+        return (*decode_u64_pair(data, body, end), None)
+    request_id, uid, *bound = decode_exact(BOUNDED_PURGE_STRUCT, data, body, end)
+    return request_id, uid, PurgeBound._make(bound)
 
 
 def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts:

@@ -15,6 +15,7 @@ from node.broker.queues.handlers import admission
 from node.broker.queues.kind import Ranges
 from node.broker.queues.replay import feeding
 from node.broker.queues.replay.kind import ReplayableKind
+from node.broker.queues.state import packed
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey, read_ahead_count
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -205,9 +206,21 @@ class FifoKind(ReplayableKind):
     def purge(self, queue: Queue) -> None:
         self.replay.end()
         queue.drop_ready()
-        for key, consumer in sorted(queue.consumers.reading_ahead.items()):
-            consumer.purged = consumer.next_id - 1
-            queue.consumers.dirty[key] = None
+        for _, consumer in sorted(queue.consumers.reading_ahead.items()):
+            _purge_read_ahead(queue, consumer)
+
+    def purge_before(self, queue: Queue, end: int, count_max: int) -> int:
+        left = count_max
+        for _, consumer in sorted(queue.consumers.reading_ahead.items()):
+            ahead = read_ahead_count([consumer])
+            if ahead <= left and packed.are_before(end, consumer.held_runs(1, consumer.next_id - 1)):
+                _purge_read_ahead(queue, consumer)
+                left -= ahead
+        if self.replay.remaining <= left:
+            left -= self.replay.remaining
+            self.replay.end()
+        left -= queue.drop_ready_before(end, left)
+        return count_max - left
 
     # --- counts ---
 
@@ -225,6 +238,11 @@ class FifoKind(ReplayableKind):
         if self.replay.remaining or not queue.is_plain_fifo:
             return None
         return _new_tuple(QueueFlow, (settled, self.counts(queue)[0], bool(queue.consumers.with_credit)))
+
+
+def _purge_read_ahead(queue: Queue, consumer: Consumer) -> None:
+    consumer.purged = consumer.next_id - 1
+    queue.consumers.dirty[consumer.key] = None
 
 
 def _requeue(queue: Queue, engine: Engine, runs: list[Run], *, failed: bool, due_ms: int = 0) -> None:

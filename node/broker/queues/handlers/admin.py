@@ -13,6 +13,7 @@ from node.broker.queues.commands.admin import (
     decode_delete_queue,
     decode_message_op,
     decode_pause,
+    decode_purge,
 )
 from node.broker.queues.commands.forgetting import ForgetProgress, RememberedState, decode_forget
 from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_u64_pair
@@ -172,15 +173,21 @@ def _has_messages(queue: Queue, version: int, *, counts_all: bool) -> bool:
 
 
 def purge(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    request_id, uid = decode_u64_pair(data, body, end)
+    request_id, uid, bound = decode_purge(data, body, end, engine.version)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
+    if bound is not None and bound.generation != queue.generation and not queue.settings.is_stream:
+        engine.effects.reply(meta, request_id, 0)
+        return
     purged, outgoing = queue.waiting_count, queue.outbox.message_count
-    queue.kind.purge(queue)
+    if bound is None:
+        queue.kind.purge(queue)
+    else:
+        purged = queue.kind.purge_before(queue, bound.end, bound.messages)
     if queue.outbox.waiting is not None:
-        waiting_letters.abandon(queue)
+        waiting_letters.abandon(queue, None if bound is None else bound.end)
         engine.index_waiting_letters(queue)
     engine.effects.recall(queue.consumers.reading_ahead, needs_reply=True)
     engine.changed(queue)

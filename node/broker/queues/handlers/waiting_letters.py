@@ -11,6 +11,7 @@ from node.broker.queues.commands.framing import MalformedCommand, decode_exact, 
 from node.broker.queues.commands.waiting_letters import AWAITED_TARGET, RETRIED_STRUCT, SET_ASIDE_HEAD
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.outbox_exits import OutboxExits
+from node.broker.queues.state import packed
 from node.broker.queues.state.books import EXITS_FROM_OUTBOX, Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import count_of, size_of
@@ -109,14 +110,18 @@ def follow_settings(engine: Engine, queue: Queue, before: Settings) -> Steps[Non
     engine.index_waiting_letters(queue)
 
 
-def abandon(queue: Queue) -> None:
-    """Drop the letters that wait, but for those that somebody has moved. `Engine.index_waiting_letters` must follow."""
+def abandon(queue: Queue, end: int | None = None) -> None:
+    """Drop the letters that wait, but for those that somebody has moved. `Engine.index_waiting_letters` must follow.
+
+    A line stays whole if it has a message from the log index `end` on.
+    """
     if (waiting := queue.outbox.waiting) is None:
         return
     for key in sorted(waiting.lines):
-        if key.kind is not LineKind.MOVED:
-            line = waiting.remove(key)
-            runs, blocks = line.unpacked_runs(), [block for _, block in line.blocks]
+        line = waiting.lines[key]
+        runs, blocks = line.unpacked_runs(), [block for _, block in line.blocks]
+        if key.kind is not LineKind.MOVED and (end is None or packed.are_before(end, runs, blocks)):
+            waiting.remove(key)
             queue.count_exit(Exit.ABANDONED, line.message_count, runs, blocks)
             queue.gone += runs
             queue.drop_blocks(blocks, line.size_bytes - size_of(runs))

@@ -108,6 +108,14 @@ def may_have_entries(indexes: Sequence[int], block: bytes) -> bool:
     return bisect_left(indexes, low) < bisect_left(indexes, high + 1)
 
 
+def are_before(end: int, runs: Iterable[Run] = (), blocks: Iterable[bytes] = ()) -> bool:
+    """Whether all their messages lie before a log index. It is exact, so it does not matter how they are packed."""
+    return all(run[LOG_INDEX] < end for run in runs) and all(
+        columns.bounds(block, LOG_INDEX)[1] < end or max(columns.column(block, LOG_INDEX)) < end
+        for block in blocks
+    )
+
+
 def runs_of_entries(block: bytes, first: int, last: int) -> dict[int, Run]:
     """Return by position the runs of the log entries from `first` to `last`."""
     positions = columns.positions_within(block, LOG_INDEX, first, last)

@@ -404,6 +404,31 @@ class Queue(CountedByOwner):
             lane.clear()
         self.ready_count = self.ready_bytes = 0
 
+    def drop_ready_before(self, end: int, count_max: int) -> int:
+        """Purge each lane from its head, up to a message from the log index `end` on. Returns how many have gone."""
+        runs: list[Run] = []
+        blocks: list[bytes] = []
+        left = count_max
+        for lane in self.ready_sources:
+            while left and not lane.is_empty:
+                block = lane.next_block()
+                if block is not None and packed.are_before(end, blocks=[block]):
+                    count, size_bytes = packed.count_and_bytes(block)
+                    if count <= left:
+                        blocks.append(lane.take_block())
+                        self.drop_blocks([block], size_bytes)
+                        self.ready_count -= count
+                        self.ready_bytes -= size_bytes
+                        left -= count
+                        continue
+                if lane.first_index >= end:
+                    break
+                runs.append(self.take_from(lane, left))
+                left -= runs[-1][COUNT]
+        self.count_exit(Exit.PURGED, count_max - left, runs, blocks)
+        self.gone += runs
+        return count_max - left
+
     # --- all messages ---
 
     def unpacked_runs(self, *, with_dead_letters: bool = True) -> list[Run]:

@@ -154,6 +154,9 @@ class StreamKind(Kind[Queue, Engine]):
     def purge(self, queue: Queue) -> None:
         retention.truncate(queue, self.history, self.history.end, Exit.PURGED)
 
+    def purge_before(self, queue: Queue, end: int, count_max: int) -> int:
+        return retention.truncate(queue, self.history, min(end, self.history.end), Exit.PURGED)
+
     # --- counts and time ---
 
     def counts(self, queue: Queue) -> tuple[int, int]:
