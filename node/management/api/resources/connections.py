@@ -42,6 +42,8 @@ _TRAILING_COLUMNS = (
     "client_address", "client_name", "state", "state_reason", "ack_rate", "oldest_unacked_ms", "without_progress_ms",
 )  # fmt: skip
 """They follow the fields of earlier releases: scripts count the columns of CSV."""
+_CLIENT_NAME_FIELDS = ("user_provided_name", "client_id", "name")
+"""The first of these that a connection has is what `sort=client_name` goes by."""
 _STATE_SORT_RANKS = {state: rank for rank, state in enumerate(STATES)}
 
 
@@ -53,7 +55,10 @@ class AllConnections(Resource, path="connections"):
     """Client connections on all nodes."""
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
-        """List the caller's own; with the `monitoring` tag, all of them."""
+        """List the caller's own; with the `monitoring` tag, all of them.
+
+        `sort=client_name` goes by what each client calls itself, or else by its address.
+        """
         count, names = rows_needed(request.query), searchable_columns(*CONNECTION_SEARCH_COLUMNS)
         if count is None:
             return await _list_clients(request, "connections", searched=CONNECTION_SEARCH_COLUMNS)
@@ -379,7 +384,7 @@ async def _list_clients(
             shown = _render_row(row)
             encoded = EncodedRow(dump(select_columns(shown, columns)))
             return _PackedRow(
-                row["vhost"], row["name"], column_value(shown, sort), tuple(map(row.get, searched)), encoded
+                row["vhost"], row["name"], _sort_value(shown, sort), tuple(map(row.get, searched)), encoded
             )
         return None
 
@@ -391,6 +396,7 @@ async def _list_clients(
             "name",
             "user",
             *searched,
+            *(_CLIENT_NAME_FIELDS if sort == "client_name" else ()),
             *["traffic" if each == "message_stats" else each for each in fields],
         ]
     )
@@ -407,6 +413,12 @@ async def _list_clients(
         names=attrgetter("names"),
         omitted=(omitted, 0),
     )
+
+
+def _sort_value(row: Row, column: str) -> Any:
+    if column == "client_name":
+        return next(row[field] for field in _CLIENT_NAME_FIELDS if row.get(field))
+    return column_value(row, column)
 
 
 async def client_rows(

@@ -87,6 +87,13 @@ def test_closed_client_gets_the_reason(api: ApiDriver, reason: str) -> None:
     assert client.received[-1].method.reply_text.startswith(f"CONNECTION_FORCED - {reason[:7]}")
 
 
+def test_connections_without_a_name_sort_by_their_address(api: ApiDriver) -> None:
+    for _ in range(2):
+        api.connect("ann")
+    rows = api("GET", "connections?sort=client_name&sort_reverse=true&columns=name").json
+    assert rows == [{"name": "client 1"}, {"name": "client 0"}]
+
+
 def test_unreachable_node_is_listed() -> None:
     api = ApiDriver("n2")
     api.add_user("monitor", "monitoring")
