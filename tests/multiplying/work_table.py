@@ -242,6 +242,9 @@ SHARD_ROWS = (
     ),
     Row(K.PURGE, lambda _: commands.purge(1, Q), _SEARCH),
     Row(
+        K.PURGE, lambda _: commands.purge(1, Q, commands.PurgeBound(0, 1 << 60, 1 << 60)), _SEARCH, "bounded"
+    ),
+    Row(
         K.PAUSE,
         lambda _: sum([commands.pause_queue(1, Q, is_paused=on, by="") for on in (True, False)], ()),
         {"consumers": EACH},

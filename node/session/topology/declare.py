@@ -282,7 +282,7 @@ def delete_queue(
 
 
 def purge_queue(
-    script: Sequencer[Any], name: str, *, uid: int | None = None
+    script: Sequencer[Any], name: str, *, uid: int | None = None, bound: commands.PurgeBound | None = None
 ) -> Generator[None, Any, Removal]:
     """Returns how many messages were removed. For `uid`, see `delete_queue`."""
     record = yield from _find_purgeable(script, name)
@@ -291,7 +291,7 @@ def purge_queue(
         record = yield from _find_purgeable(script, name)
         _check_is_same(script, name, uid, record)
         value = yield from _remove(
-            script, partial(_purge, change), record, partial(commands.purge, uid=record.uid)
+            script, partial(_purge, change), record, partial(commands.purge, uid=record.uid, bound=bound)
         )
     if isinstance(value, Rejection):
         raise rejection_error(script.session, value, name)
@@ -307,15 +307,15 @@ def _check_is_same(script: Sequencer[Any], name: str, uid: int | None, found: Qu
 
 def _find_purgeable(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
     """The permission is checked before the search, so that a refusal does not tell whether the queue exists."""
-    action = _purge_permission(script.session.node.metadata.topology.queue(script.session.vhost, name))
+    action = purge_permission(script.session.node.metadata.topology.queue(script.session.vhost, name))
     yield from require_access(script, action, "queue", name)
     record = yield from find_queue(script, name)
-    if _purge_permission(record) != action:  # this node has only just learned of it
-        yield from require_access(script, _purge_permission(record), "queue", name)
+    if purge_permission(record) != action:  # this node has only just learned of it
+        yield from require_access(script, purge_permission(record), "queue", name)
     return record
 
 
-def _purge_permission(record: QueueRecord | None) -> str:
+def purge_permission(record: QueueRecord | None) -> str:
     """A consumer could empty a queue anyway. A reader of a stream removes nothing."""
     return "configure" if record is not None and record.settings.is_stream else "read"
 

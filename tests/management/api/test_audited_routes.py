@@ -96,7 +96,7 @@ WITHOUT_A_STEP = {
         *("POST auth/hash_password", "POST dry-run/queues/v/q/loads", "PUT dry-run/parameters/shovel/v/s"),
         *("PUT dry-run/policies/v/p", "DELETE dry-run/policies/v/p", "PATCH dry-run/queues/v/q"),
         *[f"POST dry-run/queues/v/q/messages/{each}" for each in ("delete", "move", "redrive", "reschedule")],
-        *("PUT dry-run/queues/v/q", "PUT dry-run/exchanges/v/x"),
+        *("PUT dry-run/queues/v/q", "PUT dry-run/exchanges/v/x", "DELETE dry-run/queues/v/q/contents"),
         *("PUT dry-run/operator-policies/v/p", "DELETE dry-run/operator-policies/v/p"),
         *(
             "POST exchanges/v/x/route",

@@ -296,22 +296,6 @@ class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
         return await consumers_of(request, find_queue(request))
 
 
-class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
-    """The contents of a queue."""
-
-    def subject(self, request: ApiRequest) -> Subject:
-        return queue_subject(request)
-
-    @takes(query=RemovalParams)
-    async def delete(self, request: ApiRequest) -> dict[str, Any] | None:
-        """Purge its ready messages, and its dead letters that wait. Delayed and unacked messages stay."""
-        params = request.params(RemovalParams)
-        uid = find_queue(request).uid if request.is_conditional else None
-        async with request.client() as client:
-            removal = await client.run(declare.purge_queue, "queue", request["queue"], uid=uid)
-        return {"removed": removal.total} if params.count else None
-
-
 def queue_subject(request: ApiRequest) -> Subject:
     return Subject(Kind.QUEUE, request.vhost, strip_name(request["queue"]))
 
