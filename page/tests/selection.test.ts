@@ -5,12 +5,10 @@ import "./browser-stubs";
 
 const { applyToAll } = await import("../src/hooks/selection");
 
-test("the other rows are processed, and each error is reported once", async () => {
-  const done: number[] = [];
-  const failure = applyToAll([1, 2, 3, 4], async (row) => {
+test("the other rows are processed, and each error is reported once, with its rows", async () => {
+  const applied = await applyToAll([1, 2, 3, 4], String, async (row) => {
     if (row % 2 === 0) throw new Error("It is in use.");
-    done.push(row);
+    return row;
   });
-  await assert.rejects(failure, { message: "It is in use." });
-  assert.deepEqual(done, [1, 3]);
+  assert.deepEqual(applied, { results: [1, 3], failures: ["2, 4: It is in use."] });
 });

@@ -28,6 +28,7 @@ export interface RequestOptions {
   /** A Blob or a form is sent as it is, anything else as JSON. */
   body?: unknown;
   /** Only a look can be cancelled, so a request that has one is taken to change nothing. */
+  headers?: Record<string, string>;
   signal?: AbortSignal | undefined;
   /** Change the object only if it still has this `etag`. Otherwise the error has the kind "conflict". */
   ifMatch?: string;
@@ -150,7 +151,7 @@ function initOf(authorization: string, options: RequestOptions): RequestInit {
     method: options.method ?? "GET",
     // Other sites cannot set X-Requested-With, so it identifies this page behind any proxy.
     // Prefer: the page can show a queue or a total that lacks the numbers of a shard.
-    headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient", ...conditionOf(options) },
+    headers: { Authorization: authorization, "X-Requested-With": "warren", Prefer: "handling=lenient", ...conditionOf(options), ...options.headers },
     // An ETag stands for what a form can change, so a response with the same one may have other numbers.
     cache: "no-store",
     // Otherwise a 401 opens the browser's own password dialog, which caches the credentials.

@@ -13,6 +13,7 @@ export interface Connection {
   client_id?: string;
   protocol: string;
   user: string;
+  vhost: string;
   node: string;
   channels: number;
   recv_oct_details: { rate: number };
@@ -20,7 +21,6 @@ export interface Connection {
 }
 
 export interface ConnectionDetails extends Connection {
-  vhost: string;
   state: string;
   /** Of an AMQP 1.0 client. */
   container_id?: string;
@@ -80,7 +80,7 @@ export interface OpenConnection {
 }
 
 export const CONNECTIONS = listOf<Connection>("connections", [
-  "name", "user_provided_name", "client_id", "protocol", "user", "node", "channels", "recv_oct_details.rate", "send_oct_details.rate",
+  "name", "user_provided_name", "client_id", "protocol", "user", "vhost", "node", "channels", "recv_oct_details.rate", "send_oct_details.rate",
 ]);
 
 export async function loadConnection(name: string, signal: AbortSignal): Promise<OpenConnection> {
@@ -101,6 +101,13 @@ export function mayClose({ user }: Connection): boolean {
   return isAdministrator() || user === login.value?.user;
 }
 
-export function closeConnection(name: string): Promise<void> {
-  return request(["connections", name], { method: "DELETE" });
+/** What its client calls itself, or else its address. */
+export function clientNameOf(connection: Connection): string {
+  return connection.user_provided_name || connection.client_id || connection.name;
+}
+
+export function closeConnection(name: string, reason: string): Promise<void> {
+  // A browser sends each character of a header as one byte, and the node reads UTF-8.
+  const bytes = String.fromCharCode(...new TextEncoder().encode(reason));
+  return request(["connections", name], { method: "DELETE", headers: { "X-Reason": bytes } });
 }

@@ -1,5 +1,5 @@
 /** Exchanges. */
-import { request } from "./client";
+import { request, requestTagged } from "./client";
 import { writeOf, type Write } from "./effects";
 import { listOf } from "./lists";
 
@@ -35,8 +35,13 @@ export function exchangeDeclaration(vhost: string, name: string, wish: ExchangeO
   return writeOf(["exchanges", vhost, name], { method: "PUT", body: wish, isNew: true });
 }
 
-export function deleteExchange(vhost: string, name: string): Promise<void> {
-  return request(["exchanges", vhost, name], { method: "DELETE" });
+/** It tells the exchange from a later one of the same name. */
+export async function loadExchangeTag(vhost: string, name: string): Promise<string> {
+  return (await requestTagged(["exchanges", vhost, name])).etag;
+}
+
+export function deleteExchange(vhost: string, name: string, etag: string): Promise<void> {
+  return request(["exchanges", vhost, name], { method: "DELETE", ifMatch: etag });
 }
 
 /** Predeclared exchanges cannot be deleted. */

@@ -24,12 +24,27 @@ export interface List<Row> {
 
 const PAGE_SIZE = 50;
 
-/** `name` is the list's path in the API, below `parent`. Without `columns`, all are loaded. */
+type Query = Readonly<Record<string, string | undefined>>;
+
+/** `name` is the list's path in the API, below `parent`. Without `columns`, all are loaded. The search is in all that a row names. */
 export function listOf<Row>(name: string, columns: readonly string[] = [], parent: readonly string[] = []): List<Row> {
-  const path = [...parent, name];
-  const toQuery = ({ name, only, sort, reverse }: Filters) => ({ search: name, only, sort, sort_reverse: reverse, columns: columns.join() });
+  return listAt(name, columns, (filters) => ({ path: [...parent, name], search: { search: filters["name"] } }));
+}
+
+/** A list whose search is only in the names. The filter `vhost` narrows it to a virtual host. */
+export function listByName<Row>(name: string, columns: readonly string[]): List<Row> {
+  return listAt(name, columns, ({ name: text, vhost }) => ({ path: vhost ? [name, vhost] : [name], search: { name: text?.trim() } }));
+}
+
+function listAt<Row>(name: string, columns: readonly string[], locate: (filters: Filters) => { path: string[]; search: Query }): List<Row> {
+  function requestFor(filters: Filters): [path: string[], query: Query] {
+    const { path, search } = locate(filters);
+    const { only, sort, reverse } = filters;
+    return [path, { ...search, only, sort, sort_reverse: reverse, columns: columns.join() }];
+  }
   async function page(filters: Filters, signal: AbortSignal): Promise<ListPage<Row>> {
-    const query = { ...toQuery(filters), page_size: PAGE_SIZE };
+    const [path, filtering] = requestFor(filters);
+    const query = { ...filtering, page_size: PAGE_SIZE };
     const { page = "1" } = filters;
     try {
       return await request(path, { query: { ...query, page }, signal });
@@ -41,13 +56,11 @@ export function listOf<Row>(name: string, columns: readonly string[] = [], paren
       throw error;
     }
   }
-  return { name, page, file: (filters, format) => loadFile(path, toQuery(filters), format) };
+  return { name, page, file: (filters, format) => loadFile(...requestFor(filters), format) };
 }
 
 /** All rows of a list that match, as a file. */
-export async function loadFile(
-  path: readonly string[], query: Readonly<Record<string, string | undefined>>, format: Format,
-): Promise<Blob> {
+export async function loadFile(path: readonly string[], query: Query, format: Format): Promise<Blob> {
   const file = await (await fetchResponse(path, { query: { ...query, format } })).blob();
   // The byte order mark tells spreadsheets that the file is UTF-8.
   return format === "csv" ? new Blob(["\ufeff", file], { type: file.type }) : file;

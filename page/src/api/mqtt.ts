@@ -36,9 +36,10 @@ export interface Session {
   /** The client's host and port. */
   address: string | null;
   protocol: string | null;
-  /** These two are null if the node or the replicas that have the messages do not respond. */
+  /** These three are null if the node or the replicas that have the messages do not respond. */
   messages_ready: number | null;
   messages_unacknowledged: number | null;
+  messages_total: number | null;
   session_expiry_s: number;
   expires_at_ms: number | null;
   queue: string | null;
@@ -71,7 +72,7 @@ export function loadLevels(vhost: string, prefix: string, cursor: string, signal
   return request(["mqtt", "topics", vhost], { query: { prefix, cursor, count: PAGE_SIZE }, signal });
 }
 
-export function loadRetained(vhost: string, topic: string, signal: AbortSignal): Promise<Retained> {
+export function loadRetained(vhost: string, topic: string, signal?: AbortSignal): Promise<Retained> {
   return request(["mqtt", "retained", vhost, topic], { query: { truncate: SHOWN_BYTES_MAX }, signal });
 }
 
@@ -88,7 +89,7 @@ export function loadSessions(vhost: string, cursor: string, signal: AbortSignal)
   return request(["mqtt", "sessions", vhost], { query: { cursor, count: PAGE_SIZE }, signal });
 }
 
-export function loadSession(vhost: string, clientId: string, signal: AbortSignal): Promise<SessionDetails> {
+export function loadSession(vhost: string, clientId: string, signal?: AbortSignal): Promise<SessionDetails> {
   return request(["mqtt", "sessions", vhost, clientId], { signal });
 }
 

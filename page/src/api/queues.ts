@@ -1,6 +1,6 @@
 /** Queues and their consumers. */
 import { request, requestTagged, type Tagged } from "./client";
-import { listOf, type ListPage } from "./lists";
+import { listByName, listOf, type ListPage } from "./lists";
 import type { Latencies, MessageStats } from "./stats";
 import { writeOf, type Write } from "./effects";
 
@@ -23,6 +23,9 @@ export interface Queue extends Latencies {
   /** Those that match it, but rank below the one that applies. */
   hidden_policies?: { source: "policy" | "operator_policy"; policy: string }[];
   messages?: number;
+  /** With the delayed ones, and those that it has yet to send to other queues. */
+  messages_total?: number;
+  messages_delayed?: number;
   message_bytes?: number;
   messages_ready?: number;
   messages_unacknowledged?: number;
@@ -156,7 +159,7 @@ export interface Consumer {
   channel_details: { connection_name: string; number: number; user: string; node: string };
 }
 
-export const QUEUES = listOf<Queue>("queues", [
+export const QUEUES = listByName<Queue>("queues", [
   "name", "vhost", "state", "messages_ready", "messages_unacknowledged", "head_message_timestamp", "consumers", "leader",
   "shard", "exclusive", "auto_delete", "features", "messages_growth", "members", "online",
   "message_stats.publish_details.rate", "message_stats.deliver_get_details.rate", "messages_lost_recently", "held_by",
@@ -211,12 +214,4 @@ export function argumentChange({ vhost, name, etag }: Queue & Tagged, argument: 
 
 export function pauseQueue(vhost: string, name: string, isPaused: boolean): Promise<void> {
   return request(["queues", vhost, name, "pause"], { method: isPaused ? "PUT" : "DELETE" });
-}
-
-export function purgeQueue(vhost: string, name: string): Promise<void> {
-  return request(["queues", vhost, name, "contents"], { method: "DELETE" });
-}
-
-export function deleteQueue(vhost: string, name: string): Promise<void> {
-  return request(["queues", vhost, name], { method: "DELETE" });
 }

@@ -53,6 +53,7 @@ export const en = {
   export: (format: string) => `Export ${format}`,
   cancel: "Cancel",
   found: (found: string, all: string) => `${found} of ${all}`,
+  inVhost: (name: string, vhost: string) => `“${name}” in virtual host “${vhost}”`,
   loading: "Loading …",
   stale: (time: string, why: string) => `Last updated ${time}. ${why}`,
   late: "The node has not answered yet.",
@@ -175,6 +176,8 @@ export const en = {
   queues: {
     search: "Search by name",
     none: "No queues found.",
+    vhostFilter: "Only the queues of",
+    allVhosts: "All virtual hosts",
     down: "down",
     replicas: (up: string, all: string) => `${up} of ${all} replicas`,
     growing: "growing",
@@ -226,6 +229,7 @@ export const en = {
   queue: {
     settings: "Settings",
     tabs: { name: "Sections of the queue", overview: "Overview", messages: "Messages", bindings: "Bindings" },
+    delayed: "Delayed",
     durable: "Durable.",
     nonDurable: "Declared non-durable, but replicated like a durable queue.",
     exclusive: "Exclusive: deleted when its connection closes.",
@@ -246,7 +250,12 @@ export const en = {
     search: "Name, user or node",
     none: "No connections found.",
     close: "Close",
-    question: (name: string, user: string) => `Close connection ${name} of user ${user}? Most clients reconnect automatically.`,
+    question: "Close this connection?",
+    reconnect: "Most clients reconnect automatically.",
+    named: (client: string, protocol: string, user: string, vhost: string) => `${client}: ${protocol}, user “${user}”, virtual host “${vhost}”`,
+    reason: "Reason",
+    reasonHint: "Optional. It goes to the audit log, and to each client whose protocol can carry it.",
+    closed: (n: string, all: string) => `Connections closed: ${n} of ${all}.`,
     columns: { name: "Connection", user: "User", node: "Node", channels: "Channels", received: "Received /s", sent: "Sent /s" },
   },
   consumers: {
@@ -363,24 +372,26 @@ export const en = {
     begin: {
       name: "Pause consumers",
       question: (queue: string) =>
-        `Pause the consumers of queue “${queue}”? They stay connected, but get no messages until they are resumed. Publishing continues.`,
+        `Pause the consumers of queue ${queue}? They stay connected, but get no messages until they are resumed. Publishing continues.`,
     },
     end: {
       name: "Resume consumers",
-      question: (queue: string) => `Resume the consumers of queue “${queue}”?`,
+      question: (queue: string) => `Resume the consumers of queue ${queue}?`,
     },
   },
   danger: {
     title: "Danger zone",
     purge: {
       name: "Purge messages",
-      about: "Deletes all ready messages. The queue stays.",
-      question: (queue: string, n: string) => `Purge queue “${queue}”? Messages to be lost: ${n}.`,
+      about: "Deletes the messages that are ready now. The queue stays, and so do delayed and unacked messages.",
+      question: (queue: string, n: string) => `Purge queue ${queue}? Messages to be lost: ${n}.`,
+      done: (n: string, all: string, lost: string) => `Queues purged: ${n} of ${all}. Messages deleted: ${lost}.`,
     },
     delete: {
       name: "Delete queue",
       about: "Deletes the queue and all its messages.",
-      question: (queue: string, n: string) => `Delete queue “${queue}”? Messages to be lost: ${n}.`,
+      question: (queue: string, n: string) => `Delete queue ${queue}? Messages to be lost: ${n}.`,
+      done: (n: string, all: string, lost: string) => `Queues deleted: ${n} of ${all}. Messages deleted: ${lost}.`,
     },
   },
   alarms: {

@@ -91,3 +91,8 @@ function formatDate(atMs: number, parts: Intl.DateTimeFormatOptions): string {
   const timeZone = timeFormat.value === "utc" ? "UTC" : undefined;
   return new Date(atMs).toLocaleString(language.value, { ...parts, timeZone, hourCycle: "h23" });
 }
+
+/** The name of a queue or an exchange in a sentence, with its virtual host unless that is the default. */
+export function quoted({ vhost, name }: { vhost: string; name: string }): string {
+  return vhost === "/" ? `“${name}”` : t.value.inVhost(name, vhost);
+}

@@ -51,6 +51,7 @@ export const ko: Texts = {
   export: (format) => `${format} 내보내기`,
   cancel: "취소",
   found: (found, all) => `${all}개 중 ${found}개`,
+  inVhost: (name, vhost) => `“${vhost}” 가상 호스트의 “${name}”`,
   loading: "불러오는 중 …",
   stale: (time, why) => `${time} 기준의 정보입니다. ${why}`,
   late: "노드가 아직 응답하지 않았습니다.",
@@ -170,6 +171,8 @@ export const ko: Texts = {
     page: (page, pages) => `${pages}페이지 중 ${page}페이지`,
   },
   queues: {
+    vhostFilter: "표시할 큐의 범위",
+    allVhosts: "모든 가상 호스트",
     search: "이름으로 검색",
     none: "일치하는 큐가 없습니다.",
     down: "응답 없음",
@@ -220,6 +223,7 @@ export const ko: Texts = {
     },
   },
   queue: {
+    delayed: "지연",
     settings: "설정",
     tabs: { name: "큐 메뉴", overview: "개요", messages: "메시지", bindings: "바인딩" },
     durable: "영구(durable) 큐입니다.",
@@ -242,7 +246,12 @@ export const ko: Texts = {
     search: "이름, 사용자 또는 노드",
     none: "일치하는 연결이 없습니다.",
     close: "닫기",
-    question: (name, user) => `${user} 사용자의 ${name} 연결을 닫으시겠습니까? 대부분의 클라이언트는 자동으로 다시 연결합니다.`,
+    question: "이 연결을 닫으시겠습니까?",
+    reconnect: "대부분의 클라이언트는 자동으로 다시 연결합니다.",
+    named: (client, protocol, user, vhost) => `${client}: ${protocol}, 사용자 “${user}”, 가상 호스트 “${vhost}”`,
+    reason: "사유",
+    reasonHint: "선택 사항입니다. 감사 로그에 기록되고, 프로토콜이 지원하면 클라이언트에도 전달됩니다.",
+    closed: (n, all) => `연결 ${all}개 중 ${n}개를 닫았습니다.`,
     columns: { name: "연결", user: "사용자", node: "노드", channels: "채널", received: "초당 수신", sent: "초당 송신" },
   },
   consumers: {
@@ -356,24 +365,26 @@ export const ko: Texts = {
     begin: {
       name: "소비자 일시 중지",
       question: (queue) =>
-        `“${queue}” 큐의 소비자를 일시 중지하시겠습니까? 연결은 유지되지만, 재개할 때까지 메시지를 받지 않습니다. 메시지 발행은 계속할 수 있습니다.`,
+        `${queue} 큐의 소비자를 일시 중지하시겠습니까? 연결은 유지되지만, 재개할 때까지 메시지를 받지 않습니다. 메시지 발행은 계속할 수 있습니다.`,
     },
     end: {
       name: "소비자 재개",
-      question: (queue) => `“${queue}” 큐의 소비자를 재개하시겠습니까? 소비자가 대기 중인 메시지를 받습니다.`,
+      question: (queue) => `${queue} 큐의 소비자를 재개하시겠습니까? 소비자가 대기 중인 메시지를 받습니다.`,
     },
   },
   danger: {
     title: "위험 구역",
     purge: {
       name: "큐 비우기",
-      about: "대기 중인 모든 메시지가 사라집니다. 큐는 남습니다.",
-      question: (queue, n) => `“${queue}” 큐를 비우시겠습니까? 대기 중인 메시지 ${n}개가 사라집니다.`,
+      about: "지금 대기 중인 메시지가 사라집니다. 큐와 지연된 메시지, 확인되지 않은 메시지는 남습니다.",
+      question: (queue, n) => `${queue} 큐를 비우시겠습니까? 대기 중인 메시지 ${n}개가 사라집니다.`,
+      done: (n, all, lost) => `큐 ${all}개 중 ${n}개를 비웠습니다. 메시지 ${lost}개를 삭제했습니다.`,
     },
     delete: {
       name: "큐 삭제",
       about: "큐와 모든 메시지가 사라집니다.",
-      question: (queue, n) => `“${queue}” 큐와 메시지 ${n}개를 삭제하시겠습니까?`,
+      question: (queue, n) => `${queue} 큐와 메시지 ${n}개를 삭제하시겠습니까?`,
+      done: (n, all, lost) => `큐 ${all}개 중 ${n}개를 삭제했습니다. 메시지 ${lost}개를 삭제했습니다.`,
     },
   },
   alarms: {

@@ -2,3 +2,8 @@
 import { signal } from "@preact/signals";
 
 export const outcome = signal<{ text: string; isFailure: boolean } | null>(null);
+
+/** Tell what an action on several things has done, and which of them it has failed for. */
+export function showOutcome(done: string, failures: readonly string[]): void {
+  outcome.value = { text: [done, ...failures].join(" "), isFailure: failures.length > 0 };
+}

@@ -1,5 +1,5 @@
 /** The bindings from and to an exchange or a queue: search, add and remove. */
-import { loadBindingsFile, loadTopology, unbind, type Endpoint } from "../../api/bindings";
+import { loadBindingsFile, loadTopology, type Endpoint } from "../../api/bindings";
 import { route, linkTo } from "../../state/router";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
@@ -12,6 +12,8 @@ import { BindingsTable } from "./table";
 import { useAccess } from "../../hooks/access";
 
 const SHOWN_MAX = 100;
+/** A search is not watched, because the node may have to scan 100,000 bindings for it. */
+const SEARCH_INTERVAL_MS = 15_000;
 
 interface Props {
   vhost: string;
@@ -24,9 +26,8 @@ interface Props {
 export function Bindings({ vhost, of, type, isReadOnly = false }: Props) {
   const texts = t.value.bindings;
   const text = route.value.query["binding"] ?? "";
-  // Loaded once, not watched: the node may have to scan 100,000 bindings.
   const search = { vhost, around: of, text };
-  const live = useLive((signal) => loadTopology(search, SHOWN_MAX, signal), text, null);
+  const live = useLive((signal) => loadTopology(search, SHOWN_MAX, signal), text, text === "" ? undefined : SEARCH_INTERVAL_MS);
   const topology = live.value;
   const names = [of.name, ...(topology?.bindings ?? []).flatMap(({ source, destination }) => [source, destination])];
   const access = useAccess(names.map((name) => ({ vhost, name })));
@@ -55,10 +56,7 @@ export function Bindings({ vhost, of, type, isReadOnly = false }: Props) {
             bindings={topology.bindings}
             of={of}
             mayRemove={({ source, destination }) => may("read", source) && may("write", destination)}
-            onRemove={async (binding) => {
-              await unbind(binding);
-              live.reload();
-            }}
+            onRemoved={live.reload}
           />
         </>
       )}

@@ -1,9 +1,11 @@
 /** The form that adds a binding. */
 import { useState } from "preact/hooks";
 import { bind, type Endpoint } from "../../api/bindings";
-import { formValues, useAction } from "../../hooks/action";
+import type { Values } from "../../hooks/form";
 import { t } from "../../i18n";
+import { Form, type Submission } from "../form";
 import { parseHeaders } from "../publish/properties";
+import { Submit } from "../submit";
 
 interface Props {
   vhost: string;
@@ -19,21 +21,17 @@ export type Direction = "toQueue" | "toExchange" | "fromExchange";
 export function NewBinding({ vhost, of, type, directions, onDone }: Props) {
   const texts = t.value.bindings;
   const [direction, setDirection] = useState(directions[0]);
-  const { error, run } = useAction();
   // The type of another exchange is not known here.
   const source = direction === "fromExchange" ? undefined : type;
 
-  async function create(event: SubmitEvent) {
-    const form = event.currentTarget as HTMLFormElement;
-    const { name = "", routing_key = "", arguments: lines = "" } = formValues(event);
-    const isCreated = await run(() => bind(vhost, {
+  async function create({ name = "", routing_key = "", arguments: lines = "" }: Values, { form }: Submission) {
+    await bind(vhost, {
       source: direction === "fromExchange" ? name : of.name,
       destination: direction === "fromExchange" ? of.name : name,
       destination_type: direction === "fromExchange" ? of.kind : direction === "toQueue" ? "queue" : "exchange",
       routing_key,
       arguments: parseHeaders(lines),
-    }));
-    if (!isCreated) return;
+    });
     form.reset();
     onDone();
   }
@@ -41,7 +39,7 @@ export function NewBinding({ vhost, of, type, directions, onDone }: Props) {
   return (
     <details class="new">
       <summary>{texts.new}</summary>
-      <form aria-label={texts.new} onSubmit={create}>
+      <Form name="new-binding" label={texts.new} onSubmit={create}>
         <div class="fields">
           {of.kind === "exchange" && (
             <label>
@@ -62,9 +60,8 @@ export function NewBinding({ vhost, of, type, directions, onDone }: Props) {
             </label>
           )}
         </div>
-        <button type="submit">{texts.make}</button>
-        <p role="alert" class="error">{error}</p>
-      </form>
+        <Submit action={texts.make} />
+      </Form>
     </details>
   );
 }

@@ -2,17 +2,17 @@
 import type { Binding, Endpoint } from "../../api/bindings";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { ConfirmButton } from "../confirm-button";
+import { argumentsIn, BindingRemoval } from "./removal";
 
 interface Props {
   bindings: readonly Binding[];
   /** The endpoint whose page this is. It gets no link. */
   of: Endpoint;
   mayRemove: (binding: Binding) => boolean;
-  onRemove: (binding: Binding) => Promise<void>;
+  onRemoved: () => void;
 }
 
-export function BindingsTable({ bindings, of, mayRemove, onRemove }: Props) {
+export function BindingsTable({ bindings, of, mayRemove, onRemoved }: Props) {
   const texts = t.value.bindings;
   if (bindings.length === 0) return <p class="hint">{texts.none}</p>;
   return (
@@ -30,17 +30,7 @@ export function BindingsTable({ bindings, of, mayRemove, onRemove }: Props) {
               <td><EndpointLink endpoint={{ kind: binding.destination_type, name: binding.destination }} vhost={binding.vhost} of={of} /></td>
               <td><code>{binding.routing_key}</code></td>
               <td><code>{argumentsIn(binding)}</code></td>
-              <td class="n">
-                {mayRemove(binding) && (
-                  <ConfirmButton
-                    isPlain
-                    action={texts.remove}
-                    label={`${texts.remove}: ${binding.source} → ${binding.destination} ${binding.routing_key}`}
-                    question={texts.question(binding.source, binding.destination)}
-                    onConfirm={() => onRemove(binding)}
-                  />
-                )}
-              </td>
+              <td class="n">{mayRemove(binding) && <BindingRemoval binding={binding} onDone={onRemoved} />}</td>
             </tr>
           ))}
         </tbody>
@@ -52,8 +42,4 @@ export function BindingsTable({ bindings, of, mayRemove, onRemove }: Props) {
 function EndpointLink({ endpoint, vhost, of }: { endpoint: Endpoint; vhost: string; of: Endpoint }) {
   if (endpoint.kind === of.kind && endpoint.name === of.name) return <span class="hint">{t.value.bindings.this[of.kind]}</span>;
   return <><a href={linkTo([`${endpoint.kind}s`, vhost, endpoint.name])}>{endpoint.name}</a> <small class="hint">{t.value.bindings.kinds[endpoint.kind]}</small></>;
-}
-
-function argumentsIn(binding: Binding): string {
-  return Object.entries(binding.arguments).map(([name, value]) => `${name}=${typeof value === "string" ? value : JSON.stringify(value)}`).join(", ");
 }

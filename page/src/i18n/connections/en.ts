@@ -57,7 +57,11 @@ export const select = {
   one: (name: string) => `Select ${name}`,
   number: (n: string) => `Selected: ${n}`,
   hint: "Select rows to act on all of them at once.",
-  connections: (n: string) => `Close ${n} connections? Most clients reconnect automatically.`,
+  connections: (n: string) => `Close ${n} connections?`,
+  notShown: (n: string) => `(not on this page: ${n})`,
+  clear: "Clear selection",
+  named: "It applies to",
+  queue: (name: string, messages: string) => `${name}, messages: ${messages}`,
   purge: (queues: string, messages: string) => `Purge ${queues} queues? Messages to be lost: ${messages}.`,
   delete: (queues: string, messages: string) => `Delete ${queues} queues? Messages to be lost: ${messages}.`,
 };

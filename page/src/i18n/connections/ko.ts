@@ -59,7 +59,11 @@ export const select: Texts["select"] = {
   one: (name) => `${name} 선택`,
   number: (n) => `${n}개 선택됨`,
   hint: "여러 행을 선택하면 한 번에 처리할 수 있습니다.",
-  connections: (n) => `연결 ${n}개를 닫으시겠습니까? 대부분의 클라이언트는 자동으로 다시 연결합니다.`,
+  connections: (n) => `연결 ${n}개를 닫으시겠습니까?`,
+  notShown: (n) => `(이 페이지에 없는 항목 ${n}개)`,
+  clear: "선택 해제",
+  named: "적용 대상",
+  queue: (name, messages) => `${name}, 메시지 ${messages}개`,
   purge: (queues, messages) => `큐 ${queues}개를 비우시겠습니까? 메시지 ${messages}개가 사라집니다.`,
   delete: (queues, messages) => `큐 ${queues}개와 메시지 ${messages}개를 삭제하시겠습니까?`,
 };

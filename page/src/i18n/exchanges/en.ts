@@ -1,7 +1,7 @@
 /** English texts of exchanges and bindings. */
 export const exchanges = {
   sections: "Sections of the exchange",
-  search: "Search by name",
+  search: "Name or virtual host",
   none: "No exchanges found.",
   default: "(default exchange)",
   ofDefault: "Routes a message to the queue whose name is its routing key.",
@@ -45,7 +45,8 @@ export const exchanges = {
   delete: {
     name: "Delete exchange",
     about: "Deletes the exchange and its bindings. Queued messages stay.",
-    question: (name: string) => `Delete exchange “${name}” and its bindings? Publishing to it will fail.`,
+    question: (name: string, vhost: string) => `Delete exchange “${name}” in virtual host “${vhost}”, and its bindings? Publishing to it will fail.`,
+    done: (name: string) => `Exchange “${name}” is deleted.`,
   },
 };
 
@@ -61,7 +62,10 @@ export const bindings = {
   kinds: { exchange: "exchange", queue: "queue" },
   this: { exchange: "this exchange", queue: "this queue" },
   remove: "Remove",
-  question: (from: string, to: string) => `Remove the binding from “${from}” to “${to}”? New messages will no longer take this route.`,
+  question: (from: string, kind: string, to: string) =>
+    `Remove the binding from exchange “${from}” to ${kind} “${to}”? New messages will no longer take this route.`,
+  autoDeleted: (names: string) => `These auto-delete exchanges lose their last binding, and are deleted too: ${names}.`,
+  removed: (from: string, to: string) => `The binding from “${from}” to “${to}” is removed.`,
   new: "New binding",
   direction: "Direction",
   directions: { toQueue: "to a queue", toExchange: "to another exchange", fromExchange: "from another exchange" },

@@ -3,7 +3,7 @@ import type { Texts } from "../en";
 
 export const exchanges: Texts["exchanges"] = {
   sections: "익스체인지 메뉴",
-  search: "이름으로 검색",
+  search: "이름 또는 가상 호스트",
   none: "이름이 일치하는 익스체인지가 없습니다.",
   default: "(기본 익스체인지)",
   ofDefault: "모든 큐가 자기 이름으로 바인딩되어 있습니다. 라우팅 키가 큐 이름과 같은 메시지는 그 큐로 전달됩니다.",
@@ -47,7 +47,8 @@ export const exchanges: Texts["exchanges"] = {
   delete: {
     name: "익스체인지 삭제",
     about: "익스체인지와 바인딩이 사라집니다. 큐에 있는 메시지는 남습니다.",
-    question: (name) => `“${name}” 익스체인지와 바인딩을 삭제하시겠습니까? 이후 이 익스체인지에 발행하면 오류가 발생합니다.`,
+    question: (name, vhost) => `“${vhost}” 가상 호스트의 “${name}” 익스체인지와 바인딩을 삭제하시겠습니까? 이후 이 익스체인지에 발행하면 오류가 발생합니다.`,
+    done: (name) => `“${name}” 익스체인지를 삭제했습니다.`,
   },
 };
 
@@ -63,7 +64,9 @@ export const bindings: Texts["bindings"] = {
   kinds: { exchange: "익스체인지", queue: "큐" },
   this: { exchange: "이 익스체인지", queue: "이 큐" },
   remove: "제거",
-  question: (from, to) => `“${from}” → “${to}” 바인딩을 제거하시겠습니까? 새 메시지는 더 이상 이 경로로 전달되지 않습니다.`,
+  question: (from, kind, to) => `익스체인지 “${from}” → ${kind} “${to}” 바인딩을 제거하시겠습니까? 새 메시지는 더 이상 이 경로로 전달되지 않습니다.`,
+  autoDeleted: (names) => `다음 자동 삭제 익스체인지도 마지막 바인딩을 잃어 함께 삭제됩니다: ${names}.`,
+  removed: (from, to) => `“${from}” → “${to}” 바인딩을 제거했습니다.`,
   new: "새 바인딩",
   direction: "방향",
   directions: { toQueue: "큐로", toExchange: "다른 익스체인지로", fromExchange: "다른 익스체인지에서" },

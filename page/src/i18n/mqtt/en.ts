@@ -13,6 +13,7 @@ export const mqtt = {
   cut: (size: string) => `only the first ${size} are shown`,
   deleteRetained: "Delete retained message",
   deleteRetainedQuestion: (topic: string) => `Delete the retained message of ${topic}? Subscribers are not told.`,
+  retainedDeleted: (topic: string) => `The retained message of ${topic} is deleted.`,
   publish: "Publish a message",
   topic: "Topic",
   payload: "Payload",
@@ -37,8 +38,9 @@ export const mqtt = {
   noSubscriptions: "No subscriptions.",
   unanswered: "Only the client's node knows them, and it does not respond.",
   deleteSession: "Delete session",
-  deleteSessionQuestion: (id: string) =>
-    `Delete the session of ${id}? Its subscriptions and waiting messages are lost, its connection is closed, and its will is sent.`,
+  deleteSessionQuestion: (id: string, user: string, state: string, n: string) =>
+    `Delete the session of ${id} (user “${user}”, ${state})? Its subscriptions end, its connection is closed, and its will is sent. Messages to be lost: ${n}.`,
+  sessionDeleted: (id: string) => `The session of ${id} is deleted.`,
   columns: {
     client: "Client id",
     user: "User",

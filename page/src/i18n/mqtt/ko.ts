@@ -15,6 +15,7 @@ export const mqtt: Texts["mqtt"] = {
   cut: (size) => `처음 ${size}만 표시됨`,
   deleteRetained: "보존 메시지 삭제",
   deleteRetainedQuestion: (topic) => `${topic} 토픽의 보존 메시지를 삭제하시겠습니까? 구독자에게는 알리지 않습니다.`,
+  retainedDeleted: (topic) => `${topic} 토픽의 보존 메시지를 삭제했습니다.`,
   publish: "메시지 발행",
   topic: "토픽",
   payload: "페이로드",
@@ -39,7 +40,9 @@ export const mqtt: Texts["mqtt"] = {
   noSubscriptions: "구독이 없습니다.",
   unanswered: "구독 정보는 클라이언트의 노드에만 있는데, 그 노드가 응답하지 않습니다.",
   deleteSession: "세션 삭제",
-  deleteSessionQuestion: (id) => `${id} 세션을 삭제하시겠습니까? 구독과 대기 중인 메시지가 사라지고, 연결이 닫히며, 유언 메시지가 발행됩니다.`,
+  deleteSessionQuestion: (id, user, state, n) =>
+    `${id} 세션(사용자 “${user}”, ${state})을 삭제하시겠습니까? 구독과 메시지 ${n}개가 사라지고, 연결이 닫히며, 유언 메시지가 발행됩니다.`,
+  sessionDeleted: (id) => `${id} 세션을 삭제했습니다.`,
   columns: {
     client: "클라이언트 ID",
     user: "사용자",

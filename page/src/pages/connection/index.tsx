@@ -1,11 +1,11 @@
 /** One connection, with its channels or sessions, and its consumers. */
-import { closeConnection, loadConnection, mayClose } from "../../api/connections";
-import { ConfirmButton } from "../../components/confirm-button";
+import { clientNameOf, loadConnection, mayClose } from "../../api/connections";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { linkTo } from "../../state/router";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
+import { CloseConnections } from "../connections/close";
 import { Summary } from "./summary";
 import { Channels } from "./channels";
 import { Consumers } from "./consumers";
@@ -13,12 +13,11 @@ import { Publishers } from "./publishers";
 import { SessionLinks } from "./session-links";
 
 export function ConnectionPage({ name }: { name: string }) {
-  const texts = t.value.connections;
   const live = useLive((signal) => loadConnection(name, signal), name);
   const details = live.value;
   return (
     <>
-      <h1>{details?.connection.user_provided_name ?? details?.connection.client_id ?? name} <Copy text={name} /></h1>
+      <h1>{details === null ? name : clientNameOf(details.connection)} <Copy text={name} /></h1>
       <LoadStatus of={live} />
       {details !== null && (
         <>
@@ -29,13 +28,10 @@ export function ConnectionPage({ name }: { name: string }) {
           <Consumers consumers={details.consumers} />
           {mayClose(details.connection) && (
             <div class="row">
-              <ConfirmButton
+              <CloseConnections
+                connections={[details.connection]}
                 action={t.value.connection.close}
-                question={texts.question(name, details.connection.user)}
-                onConfirm={async () => {
-                  await closeConnection(name);
-                  location.hash = linkTo(["connections"]);
-                }}
+                onClosed={() => { location.hash = linkTo(["connections"]); }}
               />
             </div>
           )}

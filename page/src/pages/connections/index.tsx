@@ -1,27 +1,26 @@
 /** The list of connections on all nodes. */
-import { closeConnection, CONNECTIONS, mayClose } from "../../api/connections";
-import { ConfirmButton } from "../../components/confirm-button";
-import { ListPage, useList } from "../../components/list-page";
+import { CONNECTIONS, mayClose, type Connection } from "../../api/connections";
 import { BulkActions } from "../../components/bulk-actions";
-import { applyToAll, useSelection } from "../../hooks/selection";
+import { ListPage, useList } from "../../components/list-page";
+import { useSelection } from "../../hooks/selection";
 import { t } from "../../i18n";
-import { count } from "../../i18n/format";
+import { CloseConnections } from "./close";
 import { ConnectionsTable } from "./table";
 import { ClientTabs } from "./tabs";
 
 export function ConnectionsPage() {
   const texts = t.value.connections;
   const live = useList(CONNECTIONS);
-  const selection = useSelection(live.value?.items ?? [], ({ name }) => name, mayClose);
-  const { rows } = selection;
-  const [first] = rows;
-  const actions = !selection.isDisabled && (
-    <BulkActions number={rows.length}>
-      <ConfirmButton
-        action={texts.close}
-        question={rows.length === 1 && first !== undefined ? texts.question(first.name, first.user) : t.value.select.connections(count(rows.length))}
-        onConfirm={() => applyToAll(rows, ({ name }) => closeConnection(name)).finally(live.reload)}
-      />
+  const selection = useSelection(live.value, live.value?.items ?? [], ({ name }) => name, mayClose);
+
+  function onClosed(closed: readonly Connection[]) {
+    selection.select(closed, false);
+    live.reload();
+  }
+
+  const actions = (
+    <BulkActions selection={selection}>
+      <CloseConnections connections={selection.rows} action={texts.close} onClosed={onClosed} />
     </BulkActions>
   );
   return (

@@ -1,5 +1,5 @@
 /** Connections as rows. They can be selected. */
-import type { Connection } from "../../api/connections";
+import { clientNameOf, type Connection } from "../../api/connections";
 import { NodeLink } from "../../components/node-link";
 import { RowCheckbox } from "../../components/row-checkbox";
 import { Table } from "../../components/table";
@@ -21,7 +21,8 @@ export function ConnectionsTable({ connections, selection }: Props) {
       name={t.value.pages.connections}
       none={texts.none}
       columns={[
-        { name: columns.name, column: "name", isText: true },
+        { name: columns.name, column: "client_name", isText: true },
+        { name: t.value.connection.address, column: "name", isText: true },
         { name: t.value.mqtt.columns.protocol, column: "protocol", isText: true },
         { name: columns.user, column: "user", isText: true },
         { name: columns.node, column: "node", isText: true },
@@ -35,7 +36,8 @@ export function ConnectionsTable({ connections, selection }: Props) {
       {(each) => (
         <tr key={each.name}>
           <RowCheckbox selection={selection} rows={[each]} name={each.name} />
-          <th scope="row"><a href={linkTo(["connections", each.name])}>{each.user_provided_name ?? each.client_id ?? each.name}</a></th>
+          <th scope="row"><a href={linkTo(["connections", each.name])}>{clientNameOf(each)}</a></th>
+          <td>{each.name.split(" -> ")[0]}</td>
           <td>{each.protocol}</td>
           <td>{each.user}</td>
           <td><NodeLink name={each.node} /></td>

@@ -1,12 +1,13 @@
 /** The retained message of a topic, with its properties. */
 import { deleteRetained, loadRetained, SHOWN_BYTES_MAX } from "../../api/mqtt";
-import { ConfirmButton } from "../../components/confirm-button";
+import { ActionButton } from "../../components/action-button";
+import { confirmCurrent } from "../../components/confirm-current";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { MessageValues } from "../../components/message-values";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
-import { size, timestamp } from "../../i18n/format";
+import { quoted, size, timestamp } from "../../i18n/format";
 import { escapeUnprintable, formatPayload } from "../../components/payload";
 
 interface Props {
@@ -22,6 +23,24 @@ export function RetainedMessage({ vhost, topic, revision, onDeleted }: Props) {
   const live = useLive((signal) => loadRetained(vhost, topic, signal), String(revision), null);
   const message = live.value;
   const payload = message && formatPayload(message);
+
+  async function remove(onDone: () => void) {
+    const name = quoted({ vhost, name: escapeUnprintable(topic) });
+    const answer = await confirmCurrent({
+      load: () => loadRetained(vhost, topic),
+      questionFor: (found) => ({
+        text: texts.deleteRetainedQuestion(name),
+        action: texts.deleteRetained,
+        details: <pre tabIndex={0}>{formatPayload(found).text}</pre>,
+      }),
+      takesMore: (now, before) => JSON.stringify(now) !== JSON.stringify(before),
+    });
+    if (answer === null) return false;
+    await deleteRetained(vhost, topic);
+    onDone();
+    return texts.retainedDeleted(name);
+  }
+
   return (
     <section class="card" aria-labelledby="topic">
       <h2 id="topic">{escapeUnprintable(topic)} <Copy text={topic} /></h2>
@@ -39,11 +58,7 @@ export function RetainedMessage({ vhost, topic, revision, onDeleted }: Props) {
           <MessageValues properties={message.properties} />
           {onDeleted !== null && (
             <div class="row">
-              <ConfirmButton
-                action={texts.deleteRetained}
-                question={texts.deleteRetainedQuestion(escapeUnprintable(topic))}
-                onConfirm={() => deleteRetained(vhost, topic).then(onDeleted)}
-              />
+              <ActionButton name="delete-retained" class="danger" action={texts.deleteRetained} onAct={() => remove(onDeleted)} />
             </div>
           )}
         </>

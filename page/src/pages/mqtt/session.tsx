@@ -1,6 +1,7 @@
 /** One session, with its subscriptions. */
 import { deleteSession, loadSession } from "../../api/mqtt";
-import { ConfirmButton } from "../../components/confirm-button";
+import { ActionButton } from "../../components/action-button";
+import { confirmCurrent } from "../../components/confirm-current";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { useAccess } from "../../hooks/access";
@@ -8,7 +9,7 @@ import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { isAdministrator, login } from "../../state/session";
 import { t } from "../../i18n";
-import { count } from "../../i18n/format";
+import { count, quoted } from "../../i18n/format";
 import { escapeUnprintable } from "../../components/payload";
 import { lifetimeOf, stateOf } from "./state";
 import { Subscriptions } from "./subscriptions";
@@ -44,16 +45,27 @@ export function SessionView({ vhost, clientId }: { vhost: string; clientId: stri
       <Subscriptions subscriptions={session.subscriptions} />
       {(isAdministrator() || session.user === login.value?.user) && access.maySome("configure", vhost) && (
         <div class="row">
-          <ConfirmButton
-            action={texts.deleteSession}
-            question={texts.deleteSessionQuestion(name)}
-            onConfirm={async () => {
-              await deleteSession(vhost, clientId);
-              location.hash = linkTo(["mqtt", "sessions"], { vhost });
-            }}
-          />
+          <ActionButton name="delete-session" class="danger" action={texts.deleteSession} onAct={() => remove(vhost, clientId)} />
         </div>
       )}
     </>
   );
+}
+
+async function remove(vhost: string, clientId: string): Promise<string | false> {
+  const texts = t.value.mqtt;
+  const name = quoted({ vhost, name: escapeUnprintable(clientId) });
+  const answer = await confirmCurrent({
+    load: () => loadSession(vhost, clientId),
+    questionFor: (session) => ({
+      text: texts.deleteSessionQuestion(name, session.user, stateOf(session), count(session.messages_total ?? undefined)),
+      action: texts.deleteSession,
+    }),
+    takesMore: (now, before) =>
+      (now.messages_total ?? 0) > (before.messages_total ?? 0) || now.user !== before.user || (now.connected && now.connection !== before.connection),
+  });
+  if (answer === null) return false;
+  await deleteSession(vhost, clientId);
+  location.hash = linkTo(["mqtt", "sessions"], { vhost });
+  return texts.sessionDeleted(name);
 }

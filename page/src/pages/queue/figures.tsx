@@ -9,9 +9,11 @@ export function Figures({ queue }: { queue: Queue }) {
   const { stream, retained } = queue;
   const ageMs = oldestAgeMs(queue);
   const when = (atMs: number | null) => (atMs === null ? "" : timestamp(atMs));
+  const delayed = Boolean(queue.messages_delayed) && <Stat name={t.value.queue.delayed} value={queue.messages_delayed} />;
   return stream ? (
     <dl class="numbers card long">
       <Stat name={streams.stored} value={queue.messages} />
+      {delayed}
       <Stat name={streams.size} value={size(queue.message_bytes ?? 0)} />
       <Stat name={streams.first} value={stream.first_offset ?? "–"} note={when(stream.first_at_ms)} />
       <Stat name={streams.last} value={stream.last_offset ?? "–"} note={when(stream.last_at_ms)} />
@@ -21,6 +23,7 @@ export function Figures({ queue }: { queue: Queue }) {
     <dl class="numbers card">
       <Stat name={overview.ready} value={queue.messages_ready} />
       <Stat name={overview.unacked} value={queue.messages_unacknowledged} />
+      {delayed}
       <Stat name={t.value.queues.columns.oldest} value={ageMs !== null ? duration(ageMs) : queue.state === "down" ? undefined : "–"} />
       {retained && <Stat name={replay.retained} value={retained.messages} />}
       <Stat name={overview.consumers} value={queue.consumers} />

@@ -2,6 +2,7 @@
 import { pauseQueue, type Queue } from "../../api/queues";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
+import { quoted } from "../../i18n/format";
 import { isAdministrator } from "../../state/session";
 
 export function Pause({ queue: { vhost, name, state, exclusive }, onChange }: { queue: Queue; onChange: () => void }) {
@@ -9,6 +10,12 @@ export function Pause({ queue: { vhost, name, state, exclusive }, onChange }: { 
   const texts = t.value.pause[isPaused ? "end" : "begin"];
   if (exclusive || !isAdministrator()) return null;
   return (
-    <ConfirmButton isPlain action={texts.name} question={texts.question(name)} onConfirm={() => pauseQueue(vhost, name, !isPaused).then(onChange)} />
+    <ConfirmButton
+      name="pause-queue"
+      isPlain
+      action={texts.name}
+      question={texts.question(quoted({ vhost, name }))}
+      onConfirm={() => pauseQueue(vhost, name, !isPaused).then(onChange)}
+    />
   );
 }

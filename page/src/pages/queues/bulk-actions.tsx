@@ -1,32 +1,36 @@
 /** Purges or deletes those of the selected queues for which the user has the permission. */
 import type { Queue } from "../../api/queues";
+import { ActionButton } from "../../components/action-button";
 import { BulkActions } from "../../components/bulk-actions";
-import { ConfirmButton } from "../../components/confirm-button";
+import type { Selection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import type { Access } from "../../hooks/access";
-import { applyToAll } from "../../hooks/selection";
-import { DESTRUCTIVE, mayPerform, PERFORM } from "../queue/danger-zone";
+import { removeQueues, type RemovalKind } from "../queue/removal";
 
-export function QueueBulkActions({ queues, access, onDone }: { queues: readonly Queue[]; access: Access; onDone: () => void }) {
-  const texts = t.value.danger;
+/** A row keeps what the user may do with it, because the permissions are known only for the page in view. */
+export interface QueueRow extends Queue {
+  allowed: readonly RemovalKind[];
+}
+
+export function QueueBulkActions({ selection, onDone }: { selection: Selection<QueueRow>; onDone: () => void }) {
+  const { rows } = selection;
+  const rowsFor = (kind: RemovalKind) => rows.filter(({ allowed }) => allowed.includes(kind));
+
+  function buttonFor(kind: RemovalKind) {
+    const queues = rowsFor(kind);
+    const share = queues.length < rows.length ? ` (${t.value.found(count(queues.length), count(rows.length))})` : "";
+    async function onAct() {
+      if (await removeQueues(kind, queues) === null) return;
+      if (kind === "delete") selection.select(queues, false);
+      onDone();
+    }
+    return { class: "danger", action: t.value.danger[kind].name + share, onAct };
+  }
+
   return (
-    <BulkActions number={queues.length}>
-      {DESTRUCTIVE.map((action) => {
-        const allowed = queues.filter((queue) => mayPerform(access, action, queue));
-        const lost = count(allowed.some(({ state }) => state === "down") ? undefined : allowed.reduce(
-          (sum, { messages_ready: ready = 0, messages_unacknowledged: unacked = 0 }) => sum + ready + (action === "delete" ? unacked : 0), 0,
-        ));
-        const [first] = allowed;
-        return first !== undefined && (
-          <ConfirmButton
-            key={action}
-            action={texts[action].name + (allowed.length < queues.length ? ` (${t.value.found(count(allowed.length), count(queues.length))})` : "")}
-            question={allowed.length === 1 ? texts[action].question(first.name, lost) : t.value.select[action](count(allowed.length), lost)}
-            onConfirm={() => applyToAll(allowed, ({ vhost, name }) => PERFORM[action](vhost, name)).finally(onDone)}
-          />
-        );
-      })}
+    <BulkActions selection={selection}>
+      {rowsFor("purge").length > 0 && <ActionButton name="purge-queues" {...buttonFor("purge")} />}
+      {rowsFor("delete").length > 0 && <ActionButton name="delete-queues" {...buttonFor("delete")} />}
     </BulkActions>
   );
 }

@@ -1,5 +1,4 @@
 /** Queues as rows. */
-import type { Queue } from "../../api/queues";
 import { NodeLink } from "../../components/node-link";
 import { rate } from "../../api/stats";
 import { SortableHeader } from "../../components/sortable-header";
@@ -9,8 +8,9 @@ import type { Selection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { count, formatRate, timestamp } from "../../i18n/format";
 import { QueueBadges } from "../queue/badges";
+import type { QueueRow } from "./bulk-actions";
 
-export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; selection: Selection<Queue> }) {
+export function QueuesTable({ queues, selection }: { queues: readonly QueueRow[]; selection: Selection<QueueRow> }) {
   const texts = t.value.queues;
   const { columns } = texts;
   return (

@@ -26,7 +26,14 @@ export function MoveDialog({ queue, from, onSubmit, onClose }: Props) {
   const destination = choice === ANY ? {} : choice === BESIDE ? { with: other } : { shard: Number(choice) };
   const isComplete = choice !== BESIDE || other !== "";
   return (
-    <FormDialog title={texts.titleOf(queue)} about={texts.about} action={texts.move} onSubmit={isComplete ? () => onSubmit(destination) : null} onClose={onClose}>
+    <FormDialog
+      name="move-queue"
+      title={texts.titleOf(queue)}
+      about={texts.about}
+      action={texts.move}
+      onSubmit={isComplete ? () => onSubmit(destination) : null}
+      onClose={onClose}
+    >
       <label class="destination">
         {texts.destination}
         <select value={choice} onChange={(event) => setChoice(event.currentTarget.value)}>
