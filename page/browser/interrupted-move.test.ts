@@ -17,7 +17,6 @@ async function moveDuring(source: string, command: string): Promise<string> {
   await second;
   await control(command);
   const result = await page.locator(".outcome p").innerText({ timeout: 120_000 });
-  console.log(`result ${result}`);
   await control("start");
   const [moved, pending, open] = ["Messages moved", "Still on the way", "Not (?:confirmed|done)"].map((label) => numberAfter(label, result));
   assert.equal(moved! + pending! + open!, TOTAL, result);

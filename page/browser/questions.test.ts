@@ -10,7 +10,8 @@ const card = (name: string) => page.getByRole("region", { name });
 async function clicksFor(answer: () => Promise<void>): Promise<number> {
   await page.goto(`${PAGE}#/overview`);
   await page.getByRole("heading", { name: "Overview" }).waitFor();
-  await page.evaluate("window.clicks = 0; document.onclick = () => { window.clicks += 1; }");
+  // Enter in a form makes a click on its button, which has no `detail`.
+  await page.evaluate("window.clicks = 0; document.onclick = ({ detail }) => { window.clicks += Math.sign(detail); }");
   await answer();
   return page.evaluate<number>("window.clicks");
 }
