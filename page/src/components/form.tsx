@@ -32,7 +32,8 @@ export function Form({ name, title, label, class: className, role, onSubmit, onI
   const ownRef = useRef<HTMLFormElement>(null);
   const ref = formRef ?? ownRef;
   // Focus the first invalid field: it may be far above the button. At once, or it would interrupt typing.
-  useLayoutEffect(() => ref.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus(), [action.state]);
+  // The fields learn of their errors through the context, and so render after this effect, in the same task.
+  useLayoutEffect(() => queueMicrotask(() => ref.current?.querySelector<HTMLElement>("[aria-invalid=true]")?.focus()), [action.state]);
 
   function submit(event: SubmitEvent) {
     event.preventDefault();
