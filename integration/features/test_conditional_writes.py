@@ -41,6 +41,13 @@ def as_read(cluster: Cluster, path: str) -> dict[str, str]:
     return {"If-Match": send(cluster.nodes[2], "GET", path, None, {}).headers["ETag"]}
 
 
+def test_loser_leaves_no_audit_record(cluster: Cluster) -> None:
+    bodies = [{"tags": "management"}, {"tags": "monitoring"}]
+    assert race(cluster, "PUT", "users/audited", bodies, {"If-None-Match": "*"}) == [201, 412]
+    records = cluster.nodes[2].api("GET", "audit?name=audited")["items"]
+    assert [record["action"] for record in records] == ["created"]
+
+
 @pytest.mark.parametrize(
     ("path", "body", "method", "changes"),
     [

@@ -126,6 +126,7 @@ class Capability:
     PAUSED_WILLS = Behaviour.RELEASE_1_2  # later wills leave the outbox before one that waits for memory
 
     COMPLETE_SELECTIONS = Behaviour.RELEASE_1_3  # a search has a bound, and can go by the places in the log
+    CONDITIONS = Behaviour.RELEASE_1_3  # a change of the metadata can depend on the ETag of an object
     CONFINED_ROUTES = Behaviour.RELEASE_1_3  # the metadata notes what a token or a server would not allow
     CONTENT_IDS = Behaviour.RELEASE_1_3  # an enqueue command has digests of messages in place of their ids
 

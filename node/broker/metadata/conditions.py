@@ -17,10 +17,8 @@ from node.broker.metadata.changes import ChangeKind, Parts
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT, trace_rule_parameter_name
 from node.broker.metadata.records import Scope
-from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
-CONDITIONS_VERSION: Final = Behaviour.RELEASE_1_3
 ANY: Final = "*"
 WEAK_PREFIX: Final = "W/"
 DIGEST_CHARS: Final = 32
@@ -103,7 +101,7 @@ class Condition(NamedTuple):
         return self.subject._replace(kind=whole, part="").etag(metadata, now_ms) in self.if_match
 
     def guard(self, parts: Parts) -> Parts:
-        """These commands run only if it holds (`CONDITIONS_VERSION`). Else each has the reply ConditionFailed."""
+        """These commands run only if it holds (`Capability.CONDITIONS`). Else each has the reply ConditionFailed."""
         etags = " ".join(self.if_match), " ".join(self.if_none_match)
         return changes.command(ChangeKind.CONDITION, 0, len(parts), *self.subject, *etags) + parts
 

@@ -12,7 +12,8 @@ from dataclasses import replace
 from typing import Final
 from weakref import WeakValueDictionary
 
-from node.broker.metadata.conditions import ANY, CONDITIONS_VERSION, Condition, Subject
+from node.broker.metadata.conditions import ANY, Condition, Subject
+from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.management.api import errors
 from node.management.api.request import CONDITION_HEADERS, ApiRequest
@@ -35,10 +36,10 @@ class Preconditions:
         if subject is None:
             raise errors.bad_request(f"this request takes neither {' nor '.join(CONDITION_HEADERS)}")
         condition = Condition(subject, *[_etags(request, header) for header in CONDITION_HEADERS])
-        if request.metadata.version < CONDITIONS_VERSION:
+        if request.metadata.version < Capability.CONDITIONS:
             with suppress(PreconditionFailed):  # a new cluster reaches it soon
-                await request.require(CONDITIONS_VERSION)
-        is_applied = request.metadata.version >= CONDITIONS_VERSION
+                await request.require(Capability.CONDITIONS)
+        is_applied = request.metadata.version >= Capability.CONDITIONS
         async with nullcontext() if is_applied else self._locks.setdefault(subject, asyncio.Lock()):
             await request.node.changes.catch_up()
             if failure := condition.failure(request.metadata, request.view.cluster_ms()):

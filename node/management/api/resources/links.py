@@ -3,6 +3,7 @@
 from typing import Any
 
 from node.broker.metadata.audit.commands import Detail
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import LinkAction
 from node.broker.version import Capability
 from node.links.kinds import KINDS
@@ -32,6 +33,9 @@ class LinksOfVhost(Links, path="links/{vhost}"):
 class LinkPause(Resource, path="links/{vhost}/{component}/{name}/pause", write_tag=Tag.POLICYMAKER):
     """The pause of all links of a parameter. Their messages wait at the source."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PARAMETER, request.vhost, request["name"], request["component"])
+
     async def put(self, request: ApiRequest) -> None:
         """Pause them until a `DELETE`."""
         await _apply_to_path(request, LinkAction.PAUSE)
@@ -44,6 +48,9 @@ class LinkPause(Resource, path="links/{vhost}/{component}/{name}/pause", write_t
 class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", write_tag=Tag.POLICYMAKER):
     """The connections of all links of a parameter."""
 
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PARAMETER, request.vhost, request["name"], request["component"])
+
     async def post(self, request: ApiRequest) -> None:
         """Open them anew. 400 while they are paused."""
         await _apply_to_path(request, LinkAction.RESTART)
@@ -53,6 +60,9 @@ class FormerSources(
     Resource, path="links/{vhost}/{component}/{name}/former-sources", write_tag=Tag.POLICYMAKER
 ):
     """The buffers that a parameter's links no longer use. They are deleted when their messages have arrived."""
+
+    def subject(self, request: ApiRequest) -> Subject:
+        return Subject(Kind.PARAMETER, request.vhost, request["name"], request["component"])
 
     async def delete(self, request: ApiRequest) -> None:
         """Give them up, with their messages."""
