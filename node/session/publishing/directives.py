@@ -173,7 +173,7 @@ _parse_cached = lru_cache(CACHED_MAX)(_parse)
 
 def _validate(properties: DirectiveProperties) -> Directives:
     if properties.expiration is not None:
-        _check_expiration(properties.expiration)
+        check_expiration(properties.expiration)
     headers = properties.headers or {}
     # A message with an id is never in the cache, so what it lacks must cost no call.
     cc = _routing_keys(headers, "CC") if "CC" in headers else ()
@@ -198,7 +198,7 @@ def _validate(properties: DirectiveProperties) -> Directives:
     return _new_tuple(Directives, fields)
 
 
-def _check_expiration(text: str) -> None:
+def check_expiration(text: str) -> None:
     """Raises 406 with the term that RabbitMQ gives as the reason."""
     match = _INTEGER.fullmatch(text)
     if match is None:

@@ -54,6 +54,17 @@ def test_reserved_name_keeps_the_status_of_rabbitmq(kind: str) -> None:
     )
 
 
+def test_invalid_expiration() -> None:
+    message = {
+        "routing_key": "q",
+        "payload": "",
+        "payload_encoding": "string",
+        "properties": {"expiration": "-1"},
+    }
+    refused = ApiDriver()("POST", "exchanges/%2F/amq.direct/publish", message)
+    assert refused.json["fields"]["expiration"].startswith("expected whole milliseconds")
+
+
 def test_member_of_the_wrong_type() -> None:
     refused = ApiDriver()("PUT", "policies/%2F/p", {"pattern": "", "definition": {}, "priority": "1,000"})
     assert refused.json["fields"] == {"priority": "must be an integer"}

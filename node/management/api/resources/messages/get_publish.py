@@ -28,6 +28,7 @@ from node.management.api.resources.topology.route import BINDINGS_MAX, Route
 from node.management.stats.queue_reader import read_queues
 from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
+from node.session.publishing.directives import check_expiration
 from node.system.cooperative import drain
 
 GET_BYTES_MAX = 16 << 20
@@ -95,6 +96,8 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         body = request.body(PublishBody)
         routing_key, properties = body.routing_key, body.properties
         payload = read_payload(body.payload, body.payload_encoding)
+        if properties.expiration is not None:
+            check_expiration(properties.expiration)  # a publish would keep only the text of the error
         try:
             async with request.client() as client:
                 route = Route(request, routing_key, properties)
