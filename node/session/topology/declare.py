@@ -26,7 +26,12 @@ from node.broker.metadata.audit.commands import (
     detail_prefix,
 )
 from node.broker.metadata.conditions import Condition, Kind, Subject
-from node.broker.metadata.declare_checks import check_limits_have_key, check_same_exchange, check_same_queue
+from node.broker.metadata.declare_checks import (
+    check_limits_have_key,
+    check_not_default,
+    check_same_exchange,
+    check_same_queue,
+)
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import (
     CONFINED_EXCHANGE,
@@ -91,7 +96,7 @@ def declare_exchange(
 ) -> Script:
     session = script.session
     ExchangeType.find(kind)
-    _check_not_default(name)
+    check_not_default(name)
     yield from require_access(script, "configure", "exchange", name)
     alternate = arguments.get("alternate-exchange")
     if isinstance(alternate, str):
@@ -119,7 +124,7 @@ def declare_exchange(
 def check_exchange(script: Sequencer[Any], name: str) -> Script:
     """Raise 404 unless the exchange exists. Another node may have declared it a moment ago."""
     session = script.session
-    _check_not_default(name)
+    check_not_default(name)
     yield from require_any_access(script, "exchange", name)
     if session.node.metadata.topology.exchange(session.vhost, name) is None:
         yield from await_metadata(script)
@@ -386,11 +391,6 @@ def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
         yield from _change_metadata(script, changes.unbind_exchange, *fields)
     else:
         yield from _change_metadata(script, changes.unbind_queue, *fields, session.id)
-
-
-def _check_not_default(exchange: str) -> None:
-    if not exchange:
-        raise AccessRefused("operation not permitted on the default exchange")
 
 
 def check_binding_access(script: Sequencer[Any], binding: BindingRecord) -> Script:
