@@ -69,10 +69,10 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     assert all(cluster.wait_caught_up(group, first) for group in range(3))
     second.kill()
     third.kill()
-    alarm = operator.await_alarm("no_majority", having="n2,n3")
+    alarm = operator.await_alarm("no_majority", having="start n2, n3")
     assert "majority" in operator.follow(operator.fail("replicas 2"), "status", succeeds=None)
     assert "docs/operations/recovery.md" in alarm
-    operator.run("warren recover --lost n2,n3 --yes")
+    operator.run("recover --lost n2,n3 --yes")
     operator.await_end("no_majority")
     operator.follow(operator.await_alarm("few_replicas"), "replicas")
     operator.await_end("few_replicas")
@@ -82,9 +82,9 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
 @follows("cluster/membership/outage.py: recover --lost {}")
-def test_only_replica_of_a_shard_is_lost(operator: Operator) -> None:
+def test_one_of_two_replicas_is_lost(operator: Operator) -> None:
     cluster = operator.cluster
-    operator.run("warren replicas 1")
+    operator.run("replicas 2")
     cluster.wait_settled()
     victim = next(node for node in map(cluster.wait_leader, (1, 2)) if node is not cluster.nodes[0])
     victim.kill()
@@ -235,7 +235,7 @@ def test_commands_do_what_the_settings_do_not(operator: Operator) -> None:
         target = cluster.group_of(queue) % 2 + 1
         operator.follow(operator.run("nodes"), "queues move", f"{queue} --to-shard {target}")
         assert cluster.group_of(queue) == target
-    operator.run("replicas 1")
+    operator.run("replicas 2")
     node.stop()
     cluster.restart(node)
     (warning,) = [line for line in node.log().splitlines() if "replicas = 2 has no effect" in line]
