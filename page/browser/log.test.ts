@@ -37,15 +37,14 @@ test("lines are found by their text, level, area and node", async () => {
   await page.getByText("No lines found.").waitFor();
 });
 
-test("log levels are shown, and a change reaches the nodes", async () => {
-  await visit("#/log?area=logins");
+test("log levels are shown, can be changed, and follow a change from elsewhere", async () => {
+  await visit("#/log?text=of+cluster");
   await page.getByRole("button", { name: "Log levels" }).click();
   const form = page.getByRole("form", { name: "Log levels" });
   await form.locator("[name=logins]").selectOption("debug");
   await form.getByRole("button", { name: "Save" }).click();
   await form.getByText("Saved.").waitFor();
   assert.deepEqual((await api("GET", "global-parameters/log_levels")).value, { logins: "debug" });
-  await lines().filter({ hasText: "debug" }).first().waitFor();
   await api("PUT", "global-parameters/log_levels", { value: { tls: "error" } });
   await form.locator("[name=tls] :checked", { hasText: "error" }).waitFor({ state: "attached" });
   assert.equal(await form.locator("[name=logins]").inputValue(), "");

@@ -136,8 +136,8 @@ async function send(url: string, authorization: string, options: RequestOptions,
     if (totalMs === null) return await start();
     return await withTimeLimit(totalMs, isAlive, async (limit) => {
       const response = await start(limit);
-      const body = await response.blob();
-      return new Response(body.size > 0 ? body : null, response);
+      const body = await response.arrayBuffer();
+      return new Response(body.byteLength > 0 ? body : null, response);
     });
   } catch (error) {
     options.signal?.throwIfAborted();

@@ -1,6 +1,7 @@
 /** The retained message of a topic, with its properties. */
 import { deleteRetained, loadRetained, SHOWN_BYTES_MAX } from "../../api/mqtt";
 import { ActionButton } from "../../components/action-button";
+import { AsOf } from "../../components/as-of";
 import { confirmCurrent } from "../../components/confirm-current";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
@@ -45,6 +46,7 @@ export function RetainedMessage({ vhost, topic, revision, onDeleted }: Props) {
     <section class="card" aria-labelledby="topic">
       <h2 id="topic">{escapeUnprintable(topic)} <Copy text={topic} /></h2>
       <LoadStatus of={live} />
+      <AsOf of={live} />
       {message !== null && payload !== null && (
         <>
           <p class="hint">

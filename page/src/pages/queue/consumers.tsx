@@ -2,6 +2,7 @@
 import type { ComponentChildren } from "preact";
 import { loadConsumers, type Queue } from "../../api/queues";
 import { clientOf, ConsumerState } from "../../components/consumer-state";
+import { LoadStatus } from "../../components/load-status";
 import { linkTo } from "../../state/router";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
@@ -11,10 +12,12 @@ import { isMonitor } from "../../state/session";
 /** `children` are actions on all consumers. */
 export function Consumers({ queue, children }: { queue: Queue; children?: ComponentChildren }) {
   const texts = t.value.consumers;
-  const consumers = useLive((signal) => loadConsumers(queue.vhost, queue.name, signal), "").value ?? [];
+  const live = useLive((signal) => loadConsumers(queue.vhost, queue.name, signal), "");
+  const consumers = live.value ?? [];
   return (
     <section class="card" aria-labelledby="consumers">
       <h2 id="consumers">{texts.title}</h2>
+      <LoadStatus of={live} isQuiet />
       {queue.consumers === 0 && <p class="hint">{texts.none}</p>}
       {!isMonitor() && (queue.consumers ?? 0) > consumers.length && <p class="hint">{texts.onlyOwn}</p>}
       <ul class="plain consumers">

@@ -28,7 +28,7 @@ export function Answer({ id }: { id: string }) {
         <p role="status">{escapeUnprintable(summary)}</p>
         <button type="button" onClick={live.reload}>{t.value.messages.reload}</button>
       </div>
-      {live.error !== null && <LoadStatus of={live} />}
+      <LoadStatus of={live} />
       {waiting.length > 0 && (
         <Card title={texts.waiting}>
           <ul class="plain short">

@@ -2,6 +2,7 @@
 import { useId, useState } from "preact/hooks";
 import { clearPermission, loadTopicExchanges, loadTopicPermissions } from "../../../api/permissions";
 import { ConfirmButton } from "../../../components/confirm-button";
+import { LoadStatus } from "../../../components/load-status";
 import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
 import { VhostField } from "../vhost-field";
@@ -24,6 +25,7 @@ export function TopicPermissions({ user }: { user: string }) {
     <details class="card" open={rows.length > 0}>
       <summary><h2>{texts.title}</h2></summary>
       <p class="hint">{texts.about}</p>
+      <LoadStatus of={live} isQuiet />
       {rows.length > 0 && (
         <div class="wide" tabIndex={0} role="group" aria-label={texts.title}>
           <table>
