@@ -13,6 +13,8 @@ T = TypeVar("T")
 
 REASON_SIZE_MAX = 2000
 """Characters of a reason. It may quote a value of the request, which can have megabytes."""
+CAUSE_SIZE_MAX = 800
+"""The same for the error of one field."""
 AUTH_UNAVAILABLE_TEXT = "the login or its permissions cannot be checked now: try again, or see the node's log"
 
 
@@ -20,13 +22,16 @@ class ApiError(Exception):
     """An error response. `fields` has errors by field of the body, for a form to show next to its inputs."""
 
     def __init__(self, status: int, error: str, reason: str, fields: Mapping[str, str] | None = None) -> None:
-        if len(reason) > REASON_SIZE_MAX:
-            reason = f"{reason[: REASON_SIZE_MAX // 2]} ... {reason[-REASON_SIZE_MAX // 2 :]}"
+        reason = _shorten(reason, REASON_SIZE_MAX)
         super().__init__(status, error, reason)
         self.status = status
         self.error = error
         self.reason = reason
-        self.fields = fields or {}
+        self.fields = {name: _shorten(cause, CAUSE_SIZE_MAX) for name, cause in (fields or {}).items()}
+
+
+def _shorten(text: str, size_max: int) -> str:
+    return text if len(text) <= size_max else f"{text[: size_max // 2]} ... {text[-size_max // 2 :]}"
 
 
 def not_found() -> ApiError:

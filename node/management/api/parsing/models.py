@@ -61,6 +61,8 @@ class Model(BaseModel):
         if missing := [f"{{key_missing,{each['loc'][0]}}}" for each in problems if each["type"] == "missing"]:
             raise errors.bad_request(f"[{','.join(missing)}]")
         first = problems[0]
+        if not first["loc"]:
+            raise errors.bad_request("the name of a field is not valid Unicode")
         context = first.get("ctx", {})
         expected = (
             context.get("error")
