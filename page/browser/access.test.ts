@@ -21,6 +21,8 @@ test("a new user does not replace one of the same name", async () => {
 });
 
 test("a name with which the user could not log in is refused", async () => {
+  await visit("#/admin/users");
+  await page.getByText("New user").click();
   const name = page.getByLabel("Name", { exact: true });
   await name.fill("team:ops");
   await page.getByLabel("Password", { exact: true }).fill("cups");
@@ -118,6 +120,7 @@ test("the protection of a virtual host shows in place of its deletion", async ()
 });
 
 test("the deletion of a virtual host names what goes with it, and asks again if more has come", async () => {
+  await visit("#/admin/vhosts/shop");
   await api("PUT", "queues/shop/jobs", { durable: true });
   await api("PUT", "exchanges/shop/orders", { type: "fanout" });
   await api("PUT", "policies/shop/brief", { pattern: "^none", definition: { "max-length": 5 } });
@@ -132,6 +135,8 @@ test("the deletion of a virtual host names what goes with it, and asks again if 
 });
 
 test("the firehose does not bring back a virtual host that was deleted", async () => {
+  await visit("#/admin/vhosts/shop");
+  await form("firehose").waitFor();
   await api("DELETE", "vhosts/shop");
   await form("firehose").click();
   await page.getByText("changed or deleted this meanwhile").waitFor();

@@ -79,6 +79,7 @@ test("an import that leaves no administrator asks first", async () => {
 });
 
 test("the name of an export says what it holds, and its button looks like one", async () => {
+  await visit("#/admin/definitions");
   const button = page.getByRole("button", { name: "Download" });
   const names = [];
   for (const vhost of ["", "small"]) {
