@@ -68,7 +68,7 @@ export const admin = {
     write: "Write (publish)",
     read: "Read (bind)",
     set: "Set a topic permission",
-    patterns: "An empty pattern allows no routing key.",
+    patterns: "An empty pattern allows only the empty routing key.",
     question: (user: string, exchange: string, vhost: string) =>
       `Let user “${user}” use all routing keys of exchange “${exchange}” in virtual host “${vhost}”?`,
   },

@@ -68,7 +68,7 @@ export const admin: AdminTexts = {
     write: "발행할 수 있는 키",
     read: "바인딩할 수 있는 키",
     set: "토픽 권한 설정",
-    patterns: "빈 패턴은 어떤 라우팅 키도 허용하지 않습니다.",
+    patterns: "빈 패턴은 빈 라우팅 키만 허용합니다.",
     question: (user, exchange, vhost) => `“${user}” 사용자가 “${vhost}” 가상 호스트에 있는 “${exchange}” 익스체인지의 모든 라우팅 키를 사용하도록 허용하시겠습니까?`,
   },
   limits: {
