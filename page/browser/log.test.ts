@@ -53,6 +53,9 @@ test("log levels are shown, can be changed, and follow a change from elsewhere",
 
 test("the audit log finds a part of a user's name, another letter case, and the broker", async () => {
   const authors = page.locator("ol.audit summary strong");
+  await visit("#/audit");
+  await api("PUT", "queues/%2F/brief", { durable: true, arguments: { "x-expires": 100 } });
+  await authors.filter({ hasText: "(broker)" }).first().waitFor();
   for (const [box, text, author] of [["User", "UES", "guest"], ["User", "(broker)", "(broker)"], ["Search the changes", "(Broker)", "(broker)"]] as const) {
     await visit("#/audit");
     await page.getByRole("searchbox", { name: box }).fill(text);
