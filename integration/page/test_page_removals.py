@@ -1,14 +1,13 @@
 """The management page removes and closes what its dialogs have named, in a real Chromium against one node."""
 
-import re
 import socket
 from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
+from queue import SimpleQueue
 
 import pika
 import pytest
-from pika.exceptions import ConnectionClosedByBroker
 
 from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node
 from integration.helpers.raw_stomp import stomp_over
@@ -43,22 +42,20 @@ def test_queues_bindings_and_exchanges(tmp_path: Path) -> None:
 def test_clients_of_each_protocol(tmp_path: Path) -> None:
     with AllProtocols(tmp_path, {"heartbeat_s": 0}, nodes=1) as cluster, ExitStack() as stack:
         node = cluster.nodes[0]
-        node.api("PUT", "queues/%2F/jobs", {"durable": True})
-        node.api("PUT", "queues/%2F/events", {"durable": True, "arguments": {"x-queue-type": "stream"}})
-        for name in ("door-1", "door-2"):
-            with Device(node, name, is_persistent=True) as door:
-                door.subscribe("doors/#")
+        _add_queues_and_sessions(node)
+        ends: SimpleQueue[Exception] = SimpleQueue()
 
-        def connect(name: str) -> pika.BlockingConnection:
+        def connect(name: str) -> None:
             parameters = pika.ConnectionParameters(
                 HOST, node.amqp, heartbeat=0, client_properties={"connection_name": name}
             )
-            return stack.enter_context(pika.BlockingConnection(parameters))
+            stack.enter_context(pika.Connection(parameters, on_close_callback=lambda _, end: ends.put(end)))
 
         def open_socket(port: int) -> socket.socket:
             return stack.enter_context(socket.create_connection((HOST, port), ANSWER_S_MAX))
 
-        workers = [connect(f"worker-{end}") for end in "bbca"]
+        for letter in "bbca":
+            connect(f"worker-{letter}")
         amqp10, amqp10_socket = Client(), open_socket(node.amqp)
         amqp10.connect()
         amqp10.begin().receiver("/queues/jobs", 1)
@@ -70,9 +67,8 @@ def test_clients_of_each_protocol(tmp_path: Path) -> None:
         stream.call(frames.subscribe(5, 0, "events"))
 
         def check_amqp091() -> None:
-            for worker in workers[:2]:
-                with pytest.raises(ConnectionClosedByBroker, match=re.escape(REASON)):
-                    worker.sleep(ANSWER_S_MAX)
+            for _ in range(2):
+                assert REASON in str(ends.get(timeout=ANSWER_S_MAX))
 
         def check_amqp10() -> None:
             while amqp10.closed is None:
@@ -87,9 +83,9 @@ def test_clients_of_each_protocol(tmp_path: Path) -> None:
             assert error.startswith("ERROR") and REASON in error
 
         def check_stream() -> None:
-            with pytest.raises(ConnectionError, match=re.escape(REASON)):
+            """It gets no Close, as in RabbitMQ, because Java's client would then not reconnect."""
+            with pytest.raises(ConnectionError, match="closed without an answer"):
                 stream.wait(frames.CLOSE)
-            stream.socket.close()
 
         commands = {
             "connect": lambda: connect("worker-b"),
@@ -99,3 +95,12 @@ def test_clients_of_each_protocol(tmp_path: Path) -> None:
             "closed stream": check_stream,
         }
         run_scenario("clients", node, commands, REASON=REASON)
+        assert node.command("audit").stdout.count(REASON) == 5
+
+
+def _add_queues_and_sessions(node: Node) -> None:
+    node.api("PUT", "queues/%2F/jobs", {"durable": True})
+    node.api("PUT", "queues/%2F/events", {"durable": True, "arguments": {"x-queue-type": "stream"}})
+    for name in ("door-1", "door-2"):
+        with Device(node, name, is_persistent=True) as door:
+            door.subscribe("doors/#")

@@ -15,7 +15,7 @@ test("connections of one name show their addresses, and sort by the names that a
   await visit("#/connections?name=worker");
   await page.getByRole("button", { name: "Connection", exact: true }).click();
   await page.locator("tbody tr:first-child", { hasText: "worker-a" }).waitFor();
-  assert.deepEqual(await page.getByRole("rowheader").allTextContents(), ["worker-a", "worker-b", "worker-b", "worker-c"]);
+  assert.deepEqual(await page.locator("tbody th").allTextContents(), ["worker-a", "worker-b", "worker-b", "worker-c"]);
   assert.equal(new Set(await page.getByRole("cell", { name: /^127\.0\.0\.1:\d+$/ }).allTextContents()).size, 4);
   await page.getByRole("button", { name: "Connection", exact: true }).click();
   await page.locator("tbody tr:first-child", { hasText: "worker-c" }).waitFor();
@@ -49,7 +49,7 @@ for (const protocol of ["AMQP 1-0", "STOMP", "stream"]) {
   test(`a connection of ${protocol} is listed, opened, and closed with a reason`, async () => {
     await visit("#/connections");
     await page.getByRole("row", { name: protocol }).getByRole("rowheader").getByRole("link").click();
-    await page.getByRole("definition").filter({ hasText: new RegExp(`^${protocol}`) }).waitFor();
+    await page.getByRole("definition").filter({ hasText: new RegExp(`^${protocol}`) }).first().waitFor();
     await page.getByRole("region", { name: "Consumers" }).getByRole("link", { name: protocol === "stream" ? "events" : "jobs" }).waitFor();
     await page.getByRole("button", { name: "Close connection" }).click();
     await dialog().getByRole("listitem").filter({ hasText: protocol }).waitFor();
@@ -95,7 +95,7 @@ acts({
 test("a session that has got more messages is asked for again", async () => {
   await visit("#/mqtt/sessions?client=door-2");
   await page.getByRole("button", { name: "Delete session" }).click();
-  await dialog().getByText(/“door-2” \(user “guest”, disconnected\).*Messages to be lost: 0\./).waitFor();
+  await dialog().getByText(/“door-2” \(user “guest”, .*disconnected.*\).*Messages to be lost: 0\./).waitFor();
   await api("POST", "mqtt/publish/%2F", { topic: "doors/ring", payload: "ding", qos: 1 });
   await agree();
   await dialog().getByText(/Nothing was done yet.*Messages to be lost: 1\./).waitFor();
