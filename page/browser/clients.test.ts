@@ -13,11 +13,11 @@ const clientIds = async () => (await api("GET", "mqtt/sessions/%2F")).items.map(
 
 test("connections of one name show their addresses, and sort by the names that are shown", async () => {
   await visit("#/connections?name=worker");
-  await page.getByRole("button", { name: "Connection", exact: true }).click();
+  await page.locator("thead").getByRole("button", { name: "Connection" }).click();
   await page.locator("tbody tr:first-child", { hasText: "worker-a" }).waitFor();
   assert.deepEqual(await page.locator("tbody th").allTextContents(), ["worker-a", "worker-b", "worker-b", "worker-c"]);
   assert.equal(new Set(await page.getByRole("cell", { name: /^127\.0\.0\.1:\d+$/ }).allTextContents()).size, 4);
-  await page.getByRole("button", { name: "Connection", exact: true }).click();
+  await page.locator("thead").getByRole("button", { name: "Connection" }).click();
   await page.locator("tbody tr:first-child", { hasText: "worker-c" }).waitFor();
 });
 

@@ -38,7 +38,7 @@ export function CloseConnections({ connections, action, onClosed }: Props) {
           name="close-connections"
           title={named.length === 1 ? texts.question : t.value.select.connections(count(named.length))}
           about={texts.reconnect}
-          action={action}
+          action={t.value.connection.close}
           isDestructive
           onSubmit={close}
           onClose={() => setNamed([])}
