@@ -32,7 +32,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
   await form.getByRole("textbox", { name: "Queue" }).fill(SCRIPT);
   await form.getByLabel("Headers to match").fill(`kind=${SCRIPT}`);
   await form.getByRole("button", { name: "Bind" }).click();
-  await page.getByRole("cell", { name: `kind="${SCRIPT}"` }).waitFor();
+  await page.getByRole("cell", { name: `kind="${SCRIPT}"`, exact: true }).waitFor();
   await page.getByLabel("Payload", { exact: true }).fill("two cups");
   await page.getByRole("button", { name: "Publish", exact: true }).click();
   await page.getByText("Published, but not routed to any queue.").waitFor();
@@ -46,7 +46,7 @@ test("a binding has conditions, and a message shows which queue took it", async 
 test("the queue has the same binding, and removes it after a confirmation", async () => {
   await page.getByText("Routed to:").getByRole("link", { name: SCRIPT }).click();
   await openTab("Bindings");
-  await page.getByRole("cell", { name: `kind="${SCRIPT}"` }).waitFor();
+  await page.getByRole("cell", { name: `kind="${SCRIPT}"`, exact: true }).waitFor();
   await checkPage("queue-bindings");
   await page.getByRole("button", { name: /^Remove: / }).click();
   const question = page.getByRole("dialog");
