@@ -3,7 +3,7 @@ import { isRepeated, useAction, type Change } from "../hooks/action";
 
 export interface ButtonProps {
   /** Names the button in `browser/forms/`, where each one has a case. */
-  name?: string;
+  name: string;
   /** The button's text. */
   action: string;
   /** The accessible name, where the text alone is ambiguous. */

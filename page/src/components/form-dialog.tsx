@@ -8,7 +8,7 @@ import { Submit } from "./submit";
 
 interface Props {
   /** See `Form`. */
-  name?: string;
+  name: string;
   title: string;
   about: string;
   /** The text of the submitting button. */
@@ -20,7 +20,7 @@ interface Props {
   children: ComponentChildren;
 }
 
-export function FormDialog({ name = "", title, about, action, isDestructive = false, onSubmit, onClose, children }: Props) {
+export function FormDialog({ name, title, about, action, isDestructive = false, onSubmit, onClose, children }: Props) {
   const dialog = useModal();
 
   async function submit(values: Values) {
