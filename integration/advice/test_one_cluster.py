@@ -142,12 +142,13 @@ def test_dormant_argument_is_switched_on(operator: Operator) -> None:
     assert "dormant" not in operator.run("queues show old")
 
 
-@follows("node/cli/commands/message_ops.py: move")
+@follows("node/cli/commands/message_ops.py: move --to QUEUE")
 def test_what_a_redrive_leaves_is_moved(operator: Operator) -> None:
     for name in ("failed", "rescued"):
         operator.cluster.declare(name)
     operator.run("publish failed stray")
-    operator.follow(operator.run("redrive failed --all", succeeds=None), "move", "failed --to rescued --all")
+    printed = operator.run("redrive failed --all", succeeds=None)
+    operator.follow(printed, "move", "failed --all", QUEUE="rescued")
     assert "warren move" not in operator.run("redrive failed --all", succeeds=None)
     assert "stray" in operator.run("get rescued --ack")
 
