@@ -42,7 +42,7 @@ class OneStreamConnection(Resource, path="stream/connections/{vhost}/{connection
         return await _find_stream_connection(request)
 
     async def delete(self, request: ApiRequest) -> None:
-        """Close it with the text of the header X-Reason."""
+        """Close it. The text of the header X-Reason goes to the audit log, and not to the client."""
         if not await close_connection(
             request, (await _find_stream_connection(request, Tag.ADMINISTRATOR))["name"]
         ):
