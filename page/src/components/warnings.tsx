@@ -1,7 +1,7 @@
 /** What a change would drop or switch off, as the node words it. */
 import type { Warning } from "../api/effects";
 import { t } from "../i18n";
-import { count } from "../i18n/format";
+import { count, withVisibleSpaces } from "../i18n/format";
 
 const SHOWN_MAX = 200;
 
@@ -14,7 +14,7 @@ export function Warnings({ of: warnings }: { of: readonly Warning[] }) {
       <ul class="plain plan">
         {warnings.slice(0, SHOWN_MAX).map(({ kind, vhost, name, reason }, number) => (
           <li key={number}>
-            <span class="hint">{kind}</span> <strong>{name}</strong>{vhost !== "/" && <small> {vhost}</small>}: {reason}
+            <span class="hint">{kind}</span> <strong>{withVisibleSpaces(name)}</strong>{vhost !== "/" && <small> {vhost}</small>}: {reason}
           </li>
         ))}
       </ul>

@@ -96,3 +96,10 @@ function formatDate(atMs: number, parts: Intl.DateTimeFormatOptions): string {
 export function quoted({ vhost, name }: { vhost: string; name: string }): string {
   return vhost === "/" ? `“${name}”` : t.value.inVhost(name, vhost);
 }
+
+/** A name, key or pattern with "␣" for each space at either end. A browser shows none there, so "jobs " would pass for "jobs". */
+export function withVisibleSpaces(text: string): string {
+  const trimmed = text.trim();
+  const leading = text.length - text.trimStart().length;
+  return ("␣".repeat(leading) + trimmed).padEnd(text.length, "␣");
+}

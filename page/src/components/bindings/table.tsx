@@ -2,6 +2,7 @@
 import type { Binding, Endpoint } from "../../api/bindings";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
+import { withVisibleSpaces } from "../../i18n/format";
 import { argumentsIn, BindingRemoval } from "./removal";
 
 interface Props {
@@ -28,7 +29,7 @@ export function BindingsTable({ bindings, of, mayRemove, onRemoved }: Props) {
             <tr key={JSON.stringify([binding.source, binding.destination_type, binding.destination, binding.properties_key])}>
               <td><EndpointLink endpoint={{ kind: "exchange", name: binding.source }} vhost={binding.vhost} of={of} /></td>
               <td><EndpointLink endpoint={{ kind: binding.destination_type, name: binding.destination }} vhost={binding.vhost} of={of} /></td>
-              <td><code>{binding.routing_key}</code></td>
+              <td><code>{withVisibleSpaces(binding.routing_key)}</code></td>
               <td><code>{argumentsIn(binding)}</code></td>
               <td class="n">{mayRemove(binding) && <BindingRemoval binding={binding} onDone={onRemoved} />}</td>
             </tr>
@@ -41,5 +42,5 @@ export function BindingsTable({ bindings, of, mayRemove, onRemoved }: Props) {
 
 function EndpointLink({ endpoint, vhost, of }: { endpoint: Endpoint; vhost: string; of: Endpoint }) {
   if (endpoint.kind === of.kind && endpoint.name === of.name) return <span class="hint">{t.value.bindings.this[of.kind]}</span>;
-  return <><a href={linkTo([`${endpoint.kind}s`, vhost, endpoint.name])}>{endpoint.name}</a> <small class="hint">{t.value.bindings.kinds[endpoint.kind]}</small></>;
+  return <><a href={linkTo([`${endpoint.kind}s`, vhost, endpoint.name])}>{withVisibleSpaces(endpoint.name)}</a> <small class="hint">{t.value.bindings.kinds[endpoint.kind]}</small></>;
 }

@@ -3,6 +3,7 @@ import { clearPermission, type Permission } from "../../api/permissions";
 import { ConfirmButton } from "../../components/confirm-button";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
+import { withVisibleSpaces } from "../../i18n/format";
 import { ACTIONS } from "../../api/own-permissions";
 
 interface Props {
@@ -25,7 +26,7 @@ export function PermissionsTable({ permissions, first, onEdit, onRemoved }: Prop
           {permissions.map((each) => (
             <tr key={each[first]}>
               <th scope="row"><a href={linkTo(["admin", `${first}s`, each[first]])}>{each[first]}</a></th>
-              {ACTIONS.map((action) => <td key={action}><code>{each[action]}</code></td>)}
+              {ACTIONS.map((action) => <td key={action}><code>{withVisibleSpaces(each[action])}</code></td>)}
               <td class="buttons">
                 {onEdit !== undefined && (
                   <button type="button" aria-label={`${change}: ${each[first]}`} onClick={() => onEdit(each)}>{change}</button>

@@ -3,7 +3,7 @@ import type { Consumer } from "../../api/queues";
 import { ConsumerState } from "../../components/consumer-state";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { count, timestamp } from "../../i18n/format";
+import { count, timestamp, withVisibleSpaces } from "../../i18n/format";
 
 export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
   const texts = t.value.connection;
@@ -26,7 +26,7 @@ export function Consumers({ consumers }: { consumers: readonly Consumer[] }) {
                 <tr key={`${consumer.channel_details.number} ${consumer.consumer_tag} ${consumer.queue.name}`}>
                   <th scope="row">{consumer.consumer_tag}</th>
                   <td><ConsumerState consumer={consumer} /></td>
-                  <td><a href={linkTo(["queues", consumer.queue.vhost, consumer.queue.name])}>{consumer.queue.name}</a></td>
+                  <td><a href={linkTo(["queues", consumer.queue.vhost, consumer.queue.name])}>{withVisibleSpaces(consumer.queue.name)}</a></td>
                   <td class="n">{count(consumer.channel_details.number)}</td>
                   <td class="n">{consumer.prefetch_count === 0 ? texts.unlimited : count(consumer.prefetch_count)}</td>
                   <td class="n">{count(consumer.messages_unacknowledged ?? 0)}</td>

@@ -2,7 +2,7 @@
 import type { Publisher } from "../../api/connections";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { count } from "../../i18n/format";
+import { count, withVisibleSpaces } from "../../i18n/format";
 
 export function Publishers({ publishers }: { publishers: readonly Publisher[] }) {
   const texts = t.value.connection.publishers;
@@ -22,7 +22,7 @@ export function Publishers({ publishers }: { publishers: readonly Publisher[] })
             <tbody>
               {publishers.map(({ publisher_id, queue, reference, published, confirmed, errored }) => (
                 <tr key={publisher_id}>
-                  <th scope="row"><a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a></th>
+                  <th scope="row"><a href={linkTo(["queues", queue.vhost, queue.name])}>{withVisibleSpaces(queue.name)}</a></th>
                   <td>{reference || "–"}</td>
                   <td class="n">{count(published)}</td>
                   <td class="n">{count(confirmed)}</td>

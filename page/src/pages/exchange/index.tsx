@@ -14,6 +14,7 @@ import { linkTo, route } from "../../state/router";
 import { historyFor } from "../../state/history";
 import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
+import { withVisibleSpaces } from "../../i18n/format";
 import { ExchangeDeletion } from "./deletion";
 import { Neighbours } from "./neighbours";
 import { Summary } from "./summary";
@@ -38,7 +39,7 @@ export function ExchangePage({ vhost, name: pathName }: { vhost: string; name: s
   const isLive = hasLiveView && route.value.path[3] === "live";
   return (
     <>
-      <h1>{name || texts.default}{vhost !== "/" && <small class="hint"> {vhost}</small>} {name !== "" && <Copy text={name} />}</h1>
+      <h1>{withVisibleSpaces(name || texts.default)}{vhost !== "/" && <small class="hint"> {vhost}</small>} {name !== "" && <Copy text={name} />}</h1>
       <LoadStatus of={live} />
       {exchange !== null && <Summary exchange={exchange} />}
       {exchange !== null && name !== "" && <Neighbours exchange={exchange} isLive={isLive} />}

@@ -3,7 +3,7 @@ import { DEFAULT, type Exchange } from "../../api/exchanges";
 import { Table } from "../../components/table";
 import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
-import { formatRate } from "../../i18n/format";
+import { formatRate, withVisibleSpaces } from "../../i18n/format";
 
 export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }) {
   const texts = t.value.exchanges;
@@ -23,7 +23,7 @@ export function ExchangesTable({ exchanges }: { exchanges: readonly Exchange[] }
       {({ name, vhost, message_stats: stats, ...exchange }) => (
         <tr key={`${vhost} ${name}`}>
           <th scope="row">
-            <a href={linkTo(["exchanges", vhost, name || DEFAULT])}>{name || DEFAULT}</a>
+            <a href={linkTo(["exchanges", vhost, name || DEFAULT])}>{withVisibleSpaces(name || DEFAULT)}</a>
             {name === "" && <small> {texts.default}</small>}
             {vhost !== "/" && <small> {vhost}</small>}
           </th>

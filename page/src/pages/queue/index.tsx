@@ -10,7 +10,7 @@ import { LoadStatus } from "../../components/load-status";
 import { NodeText } from "../../components/node-text";
 import { Tabs } from "../../components/tabs";
 import { t } from "../../i18n";
-import { duration } from "../../i18n/format";
+import { duration, withVisibleSpaces } from "../../i18n/format";
 import { historyFor } from "../../state/history";
 import { useLive } from "../../hooks/live";
 import { linkTo, route } from "../../state/router";
@@ -43,7 +43,7 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
   }, [tab, path[3]]);
   return (
     <>
-      <h1>{name}{vhost !== "/" && <small class="hint"> {vhost}</small>} <Copy text={name} /></h1>
+      <h1>{withVisibleSpaces(name)}{vhost !== "/" && <small class="hint"> {vhost}</small>} <Copy text={name} /></h1>
       <LoadStatus of={live} />
       {isGone && isAdministrator() && <RecentChanges filters={{ kind: "queue", vhost, name }} />}
       {queue !== null && (

@@ -6,7 +6,7 @@ import { RowCheckbox } from "../../components/row-checkbox";
 import { linkTo } from "../../state/router";
 import type { Selection } from "../../hooks/selection";
 import { t } from "../../i18n";
-import { count, formatRate, timestamp } from "../../i18n/format";
+import { count, formatRate, timestamp, withVisibleSpaces } from "../../i18n/format";
 import { QueueBadges } from "../queue/badges";
 import type { QueueRow } from "./bulk-actions";
 
@@ -36,7 +36,7 @@ export function QueuesTable({ queues, selection }: { queues: readonly QueueRow[]
             <tr key={`${queue.vhost} ${queue.name}`}>
               <RowCheckbox selection={selection} rows={[queue]} name={queue.name} />
               <th scope="row" class="named">
-                <a href={linkTo(["queues", queue.vhost, queue.name])}>{queue.name}</a>
+                <a href={linkTo(["queues", queue.vhost, queue.name])}>{withVisibleSpaces(queue.name)}</a>
                 {queue.vhost !== "/" && <small> {queue.vhost}</small>}
                 <QueueBadges queue={queue} />
               </th>

@@ -4,7 +4,7 @@ import { ListPage, useList } from "../../../components/list-page";
 import { Table } from "../../../components/table";
 import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
-import { count } from "../../../i18n/format";
+import { count, withVisibleSpaces } from "../../../i18n/format";
 import { useAccess } from "../../../hooks/access";
 import { isAdministrator } from "../../../state/session";
 
@@ -50,7 +50,7 @@ function Row({ kind, policy }: { kind: PolicyKind; policy: Policy }) {
         <a href={linkTo(["admin", kind, policy.vhost, policy.name])}>{policy.name}</a>
         {policy.vhost !== "/" && <small> {policy.vhost}</small>}
       </th>
-      <td>{policy.pattern === "" ? texts.any : <code>{policy.pattern}</code>}</td>
+      <td>{policy.pattern === "" ? texts.any : <code>{withVisibleSpaces(policy.pattern)}</code>}</td>
       <td>{(texts.targets as Record<string, string>)[policy["apply-to"]] ?? policy["apply-to"]}</td>
       <td class="names">
         {Object.entries(policy.definition).map(([key, value]) => <code key={key}>{key}: {JSON.stringify(value)}</code>)}

@@ -5,6 +5,7 @@ import { ConfirmButton } from "../../../components/confirm-button";
 import { LoadStatus } from "../../../components/load-status";
 import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
+import { withVisibleSpaces } from "../../../i18n/format";
 import { VhostField } from "../vhost-field";
 import { GrantForm } from "./grant-form";
 
@@ -37,8 +38,8 @@ export function TopicPermissions({ user }: { user: string }) {
                 <tr key={JSON.stringify([each.vhost, each.exchange])}>
                   <th scope="row">{each.exchange}</th>
                   <td>{each.vhost}</td>
-                  <td><code>{each.write}</code></td>
-                  <td><code>{each.read}</code></td>
+                  <td><code>{withVisibleSpaces(each.write)}</code></td>
+                  <td><code>{withVisibleSpaces(each.read)}</code></td>
                   <td class="buttons">
                     <button type="button" aria-label={`${change}: ${each.exchange}`} onClick={() => setTarget(each)}>{change}</button>
                     <ConfirmButton
