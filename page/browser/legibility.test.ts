@@ -1,7 +1,7 @@
 /** The page shows what explains a mistake. integration/page/test_page_legibility.py starts it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { api, checkPage, page, visit } from "./harness";
+import { api, checkPage, expectFailedRequest, page, settle, visit } from "./harness";
 
 const shown = (text: string) => page.getByText(text, { exact: true }).waitFor();
 
@@ -45,4 +45,18 @@ test("spaces at the ends of a pattern are shown, and those within it stay", asyn
   await api("PUT", "policies/%2F/cap", { pattern: "^mail ", definition: { "max-length": 5 } });
   await visit("#/admin/policies");
   await shown("^mail␣");
+});
+
+test("in a narrow window, the refusal of a button in a table can be read whole", async () => {
+  await page.setViewportSize({ width: 390, height: 800 });
+  await visit("#/nodes");
+  await page.getByRole("button", { name: "Drain n1" }).click();
+  const refused = expectFailedRequest(400, "/n1/drain");
+  await page.getByRole("dialog").getByRole("button", { name: "Drain" }).click();
+  await refused;
+  const refusal = page.getByRole("table").getByRole("alert").filter({ hasText: "n1" });
+  await refusal.waitFor();
+  await settle();
+  const { x, width } = (await refusal.boundingBox())!;
+  assert.ok(x >= 0 && x + width <= 390, `it reaches from ${x} to ${x + width}`);
 });

@@ -1,4 +1,5 @@
 /** Every button that changes something. It acts once, and shows the error if that fails. */
+import { useEffect, useRef } from "preact/hooks";
 import { isRepeated, useAction, type Change } from "../hooks/action";
 
 export interface ButtonProps {
@@ -12,6 +13,9 @@ export interface ButtonProps {
 
 export function ActionButton({ name, action, label, class: className, onAct }: ButtonProps & { class?: string; onAct: Change }) {
   const { error, state, run } = useAction();
+  const alert = useRef<HTMLSpanElement>(null);
+  // In a table that scrolls sideways, the error may begin at the edge.
+  useEffect(() => { if (error !== "") alert.current?.scrollIntoView({ block: "nearest", inline: "nearest" }); }, [error]);
   return (
     <>
       {/* Not `disabled`, or the focus could not return to it from a dialog. */}
@@ -25,7 +29,7 @@ export function ActionButton({ name, action, label, class: className, onAct }: B
       >
         {action}
       </button>
-      <span role="alert" class="error">{error}</span>
+      <span ref={alert} role="alert" class="error">{error}</span>
     </>
   );
 }
