@@ -61,10 +61,3 @@ export function useAction(): Action {
 export function isRepeated(click: MouseEvent): boolean {
   return click.detail > 1;
 }
-
-/** The submitted form's fields. Also prevents the browser's own submission. */
-export function formValues(event: SubmitEvent): Record<string, string> {
-  event.preventDefault();
-  const form = new FormData(event.currentTarget as HTMLFormElement);
-  return Object.fromEntries([...form].map(([name, value]) => [name, String(value)]));
-}
