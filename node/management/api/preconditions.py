@@ -36,8 +36,9 @@ class Preconditions:
         if subject is None:
             raise errors.bad_request(f"this request takes neither {' nor '.join(CONDITION_HEADERS)}")
         condition = Condition(subject, *[_etags(request, header) for header in CONDITION_HEADERS])
-        if request.metadata.version < Capability.CONDITIONS:
-            with suppress(PreconditionFailed):  # a new cluster reaches it soon
+        # A new cluster reaches that version soon. No cluster does while a node is down, as during an upgrade.
+        if request.metadata.version < Capability.CONDITIONS and not request.view.health.down():
+            with suppress(PreconditionFailed):
                 await request.require(Capability.CONDITIONS)
         is_applied = request.metadata.version >= Capability.CONDITIONS
         async with nullcontext() if is_applied else self._locks.setdefault(subject, asyncio.Lock()):

@@ -3,14 +3,18 @@
 import asyncio
 import json
 from functools import partial
+from itertools import product, starmap
 from typing import Any, NamedTuple
 
 import pytest
 
+from node.broker.metadata.conditions import Kind, Subject
 from node.broker.version import Behaviour
+from node.limits import REQUEST_TIMEOUT_MS
+from tests.broker.metadata.checkpoints import restored
 from tests.management.api.client import ApiDriver, Response
 from tests.management.api.resources.topology.moves import add_user
-from tests.management.api.simulated import SimulatedLoop, apis_of
+from tests.management.api.simulated import SimulatedApi, SimulatedLoop, apis_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import wait
 
@@ -110,6 +114,26 @@ def test_etag_of_a_queue_follows_its_arguments_and_not_its_messages(api: ApiDriv
     assert api("DELETE", f"{path}/contents?count=true", **as_read(api, path)).json == {"removed": 1}
 
 
+def test_replica_that_starts_from_a_checkpoint_has_the_same_etags(api: ApiDriver) -> None:
+    """Otherwise it would decide a condition differently from the others."""
+    for case in CHANGEABLE + DECLARED:
+        case.put(api, {}, **case.change)
+    api("PATCH", "queues/%2F/q", {"arguments": {"x-max-length": 1}})
+    for path in ("user-limits/anna", "vhost-limits/%2F"):
+        api("PATCH", path, {"value": {"max-connections": 5}})
+    names, parts = (
+        ("", "anna", "bob", "guest", "p", "q", "r", "e", "amq.topic"),
+        ("", "e", "tool", "max-connections"),
+    )
+    subjects = list(starmap(Subject, product(Kind, ("", "/", "v"), names, parts)))
+    running, started = [
+        {subject: etag for subject in subjects if (etag := subject.etag(each, 0))}
+        for each in (api.core.metadata, restored(api.core.metadata.checkpoint(full=True)))
+    ]
+    assert {subject.kind for subject in running} == set(Kind)
+    assert started == running
+
+
 def test_etag_of_a_vhost_covers_its_protection(api: ApiDriver) -> None:
     read = as_read(api, "vhosts/%2F")
     assert api("POST", "vhosts/%2F/deletion/protection", **read).status == 204
@@ -200,3 +224,20 @@ def test_node_decides_by_itself_while_others_run_release_1_2() -> None:
     assert case.put(apis[1], IS_NEW).status == 201
     assert conflict_of(case.put(apis[2], IS_NEW))
     assert apis[1].core.metadata.version == Behaviour.RELEASE_1_2
+
+
+def test_change_does_not_wait_for_a_node_of_release_1_2_that_is_down() -> None:
+    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
+    wait(cluster, 6_000)
+    add_user(cluster, "guest", "administrator")
+    for node in (1, 2):
+        cluster.crash(node)
+        cluster.world.start(node)
+        wait(cluster, 6_000)
+    cluster.crash(3)
+    wait(cluster, 6_000)
+    api, case, began_ms = SimulatedApi(cluster, 1, {}), CHANGEABLE[4], cluster.world.now_ms
+    assert case.put(api, IS_NEW).status == 201
+    assert conflict_of(case.put(api, IS_NEW))
+    assert cluster.world.now_ms - began_ms < REQUEST_TIMEOUT_MS
+    assert api.core.metadata.version == Behaviour.RELEASE_1_2
