@@ -237,6 +237,11 @@ def _ids_with_digests(rng: random.Random) -> Parts:
     return (*parts, *commands.enqueue_with(1, targets, 3, [_records(rng, 3)], options))
 
 
+def _bounded_purge(rng: random.Random) -> Parts:
+    bound = commands.PurgeBound(rng.choice((0, 0, 0, 1)), rng.randint(1, 200), rng.choice((1, 3, 100)))
+    return commands.purge(1, rng.choice(list(QUEUES)), bound)
+
+
 def _unique_jobs(rng: random.Random) -> Parts:
     """The same jobs come twice to a new queue, and some leave in between."""
     uid = rng.randrange(7_000_000, 8_000_000)
@@ -468,6 +473,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: commands.detach(1, rng.randint(1, CONSUMERS))),
     (1, lambda rng: commands.close_session(1, rng.randint(1, 3))),
     (1, lambda rng: commands.purge(1, rng.choice(list(QUEUES)))),
+    (3, _bounded_purge),
     (
         1,
         lambda rng: commands.delete_queue(

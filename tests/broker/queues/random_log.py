@@ -61,7 +61,7 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
             commands.discard(number + 20, [(1, 1)]),
             commands.detach(step, number),
             commands.close_session(step, number),
-            commands.purge(step, uid),
+            commands.purge(step, uid, commands.PurgeBound(0, first + step // 2, count) if step % 2 else None),
             commands.change_queue(step, uid, step + 1, QueueConfig.decode(draw.choice(CONFIGS)).arguments),
         ]
         driver.run(*draw.choices(batch, [15, 9, 3, 2, 2, 9, 20, 6, 4, 3, 1, 1, 1, 2], k=3), origin=origin)

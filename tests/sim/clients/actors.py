@@ -4,10 +4,16 @@ An actor acts every few virtual milliseconds, and at once on what the server say
 goes into the history.
 """
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from node.broker.metadata.records import QueueRecord
+from node.broker.queues import commands
+from node.broker.version import Behaviour
+from node.core import NodeCore
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
+from node.session.pending_requests import NoReply, Script, Task
 from tests.amqp_client import (
     ChannelGone,
     ClientEvent,
@@ -17,7 +23,9 @@ from tests.amqp_client import (
     Received,
     Replied,
 )
-from tests.sim.checks.history import Message
+from tests.node.parts import host_of, requests_of
+from tests.sim.checks.history import Message, require
+from tests.sim.checks.requests import Request
 from tests.sim.cluster import SimClient
 
 if TYPE_CHECKING:
@@ -461,7 +469,10 @@ class MistakenReader(Actor):
 
 
 class Purger(Publisher):
-    """Publishes to a queue of its own and purges it: every message is counted by a purge, or left."""
+    """Publishes to a queue of its own and purges it: every message is counted by a purge, or left.
+
+    Like the management page, it sometimes purges only what its node had a while ago.
+    """
 
     def __init__(self, run: "Run", name: str, queue: str) -> None:
         super().__init__(run, name, [("", queue, (queue,))])
@@ -469,26 +480,71 @@ class Purger(Publisher):
         run.history.may_lose[queue] = None
         run.history.is_purged[queue] = False
         self.is_asking = False
+        self._bound: commands.PurgeBound | None = None
 
     def act(self) -> None:
         super().act()
-        if self.is_open and not self.is_asking and self.rng.random() < 0.15:
+        if not self.is_open or self.is_asking:
+            return
+        assert self.client is not None
+        core = self.run.cluster.cores[self.client.node]
+        record = core.metadata.topology.queue("/", self.queue)
+        if self.rng.random() < 0.15:
             self.is_asking = True
-            self.amqp.purge(CHANNEL, self.queue)
+            if record and self._bound and not self.run.world.nodes[core.node_id].paused:
+                requests_of(core).run(partial(self._purge_within, core, record, self._bound))
+                self.run.world.wake(self.run.world.nodes[core.node_id])
+            else:
+                self.amqp.purge(CHANNEL, self.queue)
+            self._bound = None
+        elif record and self._bound is None and self.rng.random() < 0.2:
+            self._bound = _present_bound(core, record)
+
+    def _purge_within(
+        self, core: NodeCore, record: QueueRecord, bound: commands.PurgeBound, task: Task
+    ) -> Script:
+        self.run.cluster.requests.make(Request.PURGE, self.queue)
+        core.submit(
+            record.group, commands.purge(task.request(record.group, has_deadline=True), record.uid, bound)
+        )
+        try:
+            reply = yield
+        except NoReply:
+            self._give_up()
+            return
+        count = reply if isinstance(reply, int) else 0
+        require(count <= bound.messages, "purged too many", f"{count} of {self.queue} within {bound}")
+        self.run.changes["purged within a bound"] += count
+        self._note_purged(count)
+
+    def _note_purged(self, count: int) -> None:
+        self.is_asking = False
+        purges = self.run.history.purges
+        purges[self.queue] = purges.get(self.queue, 0) + count
+
+    def _give_up(self) -> None:
+        self.is_asking = False
+        self.run.history.is_purged[self.queue] = True
 
     def handle(self, event: ClientEvent) -> None:
         if isinstance(event, Replied) and isinstance(event.method, methods.QueuePurgeOk):
-            self.is_asking = False
-            purges = self.run.history.purges
-            purges[self.queue] = purges.get(self.queue, 0) + event.method.message_count
+            self._note_purged(event.method.message_count)
         else:
             super().handle(event)
 
     def gone(self) -> None:
         super().gone()
         if self.is_asking:
-            self.is_asking = False
-            self.run.history.is_purged[self.queue] = True
+            self._give_up()
+
+
+def _present_bound(core: NodeCore, record: QueueRecord) -> commands.PurgeBound | None:
+    """None: this node has no replica of the queue, or its shard cannot apply a bound."""
+    if record.group not in core.shards or not core.has_version(record.group, Behaviour.RELEASE_1_3):
+        return None
+    queue = core.shards[record.group].stored_queues().get(record.uid)
+    end = host_of(core).groups[record.group].applied + 1
+    return queue and commands.PurgeBound(queue.generation, end, queue.waiting_count)
 
 
 class Owner(Consumer):
