@@ -1,28 +1,16 @@
 """Two nodes get the same conditional request at the same moment, and only one of them carries it out."""
 
-import base64
-import json
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
-from http.client import HTTPConnection, HTTPResponse
 from typing import Any
 
 import pytest
 
-from integration.harness import HOST, Cluster, Node
+from integration.harness import Cluster, Node
+from integration.helpers.api_responses import send
 
 ROUNDS = 10
-LOGIN = {"Authorization": f"Basic {base64.b64encode(b'guest:guest').decode()}"}
 POLICY = {"pattern": "^none$", "definition": {"max-length": 1}}
-
-
-def send(node: Node, method: str, path: str, body: object, headers: dict[str, str]) -> HTTPResponse:
-    with closing(HTTPConnection(HOST, node.http, timeout=30)) as connection:
-        connection.request(method, f"/api/{path}", body and json.dumps(body), LOGIN | headers)
-        response = connection.getresponse()
-        response.read()
-        return response
 
 
 def race(cluster: Cluster, method: str, path: str, bodies: list[Any], headers: dict[str, str]) -> list[int]:
