@@ -45,7 +45,7 @@ test("what is selected is closed or deleted at once, after a confirmation", asyn
   await page.getByRole("link", { name: "Queues", exact: true }).click();
   await page.getByRole("heading", { name: "Queues", exact: true }).waitFor(); // both pages have a search
   await page.getByRole("searchbox").fill("alert(2)");
-  await page.getByText("1 of ").waitFor();
+  await page.getByText(/^1 of \d+$/).waitFor();
   await page.getByRole("checkbox", { name: "Select all" }).check();
   await checkPage("queues-selected");
   await page.getByRole("button", { name: "Delete queue" }).click();

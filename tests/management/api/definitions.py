@@ -55,7 +55,7 @@ def by_command(api: ApiDriver, file: Path) -> None:
     async def serve() -> None:
         async with http_server(api) as url:
             options = argparse.Namespace(
-                file=file, vhost=None, dry_run=False, no_users=False, pause_links=False
+                file=file, vhost=None, dry_run=False, no_users=False, pause_links=False, yes=False
             )
             await asyncio.to_thread(command._import, ApiClient(url), options)
 

@@ -53,7 +53,7 @@ def test_publish_during_an_alarm_is_answered(api: ApiDriver) -> None:
 def test_pause_for_a_large_message_does_not_last_as_long_as_the_alarm(api: ApiDriver) -> None:
     async def use(client: QueueClient) -> None:
         body = bytes(session_options_of(api.core).connection_bytes_max + 1)
-        assert await client.publish("", "jobs", BasicProperties(), body) == (True, True)
+        assert await client.publish("", "jobs", BasicProperties(), body) == (True, True, ())
         assert not context_of(api.core).gate.paused
 
     api.core.frontend.set_shortage("low on disk")

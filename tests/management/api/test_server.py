@@ -269,7 +269,10 @@ def test_request_is_unanswered_if_the_node_takes_no_further_client() -> None:
         ),
         ("queues/%2F/a%2Bb?if-empty=", "the parameter if-empty is empty"),
         ("queues/%2F/a%2Bb?if-empty=false&if-empty=true", "the parameter if-empty is given twice"),
-        ("queues/%2F/a%2Bb/contents?dry_run=true", "this request has no parameter 'dry_run', only count"),
+        (
+            "queues/%2F/a%2Bb/contents?dry_run=true",
+            "this request has no parameter 'dry_run', only count, bound",
+        ),
         ("dedup-ids/%2F/", "the queue at the end of the path is empty"),
         ("topic-permissions/%2F/mia/", "the exchange at the end of the path is empty"),
     ],
