@@ -70,22 +70,34 @@ def test_nodes_of_one_ca_connect(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
-@pytest.mark.parametrize("wrong", ["authority", "host", "plain"])
+@pytest.mark.parametrize("wrong", ["authority", "plain"])
 def test_node_that_cannot_prove_who_it_is_stays_out(
     tmp_path: Path, wrong: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Whatever is wrong with it, the log of a node says so."""
     ca = CertificateAuthority(tmp_path)
     one = make_certificate(ca, "n1")
-    two = {
-        "authority": lambda: make_certificate(CertificateAuthority(tmp_path / "other"), "n2"),
-        "host": lambda: make_certificate(ca, "n2", "n2.example.com"),
-        "plain": lambda: None,
-    }[wrong]()
+    two = make_certificate(CertificateAuthority(tmp_path / "other"), "n2") if wrong == "authority" else None
 
     async def run() -> None:
         async with Pair(one, two) as pair:
             await until(lambda: "TLS" in caplog.text)
             assert pair.up == []
+
+    asyncio.run(run())
+
+
+def test_nothing_is_sent_to_a_node_with_the_certificate_of_another_host(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A caller checks the host that it has dialled. To call, the secret and any certificate of the CA suffice."""
+    ca = CertificateAuthority(tmp_path)
+    one, two = make_certificate(ca, "n1"), make_certificate(ca, "n2", "n2.example.com")
+
+    async def run() -> None:
+        async with Pair(one, two) as pair:
+            await until(lambda: "TLS" in caplog.text and 1 in pair.up)
+            assert 2 not in pair.up
+            assert "TLS" in pair.networks[0].refusals()[2]
 
     asyncio.run(run())
