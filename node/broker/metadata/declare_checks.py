@@ -147,6 +147,8 @@ def _plain_cause(values: Values, value: object, error: str) -> str:
         return "it needs x-dead-letter-exchange too"
     if error.startswith('"') and not error.startswith(('"expected integer', '"Invalid value')):
         return error.strip('"')
+    if error.startswith('"expected integer') and isinstance(value, str) and value.isdecimal():
+        return f"'{value}' is a text: write the number without quotes"
     return f"'{show(value)}' is not valid: expected {values.in_words}"
 
 

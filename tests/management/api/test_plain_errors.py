@@ -18,6 +18,7 @@ RESERVED = "names that begin with 'amq.' are reserved for the broker: choose ano
             "1,000",
             "'1,000' is not valid: expected a whole number without separators (messages, from 0)",
         ),
+        ("x-max-length", "1000", "'1000' is a text: write the number without quotes"),
         ("x-message-ttl", -1, "'-1' is not valid: expected a duration, 0 to ten years"),
         (
             "x-overflow",
