@@ -47,7 +47,38 @@ CORRECTIONS: dict[str, list[Correction]] = {
     ],
     "1.0.0": [],
     "1.1.0": [],
-    "1.2.0": [],
+    "1.2.0": [
+        Correction(
+            r'/get \{.*"ackmode": .* body\[\]\.redelivered$',
+            "^True$",
+            "^False$",
+            "a get with ack_requeue_true counted as a delivery, so that looking used up the delivery limit",
+        ),
+        Correction(
+            r"\.reason$",
+            r"invalid arg .*(expected integer, got|Invalid value|\{\w+,)",
+            r"invalid arg .* is (not valid: expected|a text: write)",
+            "the cause of an invalid argument was an Erlang term, or named the types of AMQP",
+        ),
+        Correction(
+            r"\.time_at_consumer\.count$",
+            "^2$",
+            "^1$",
+            "a get with ack_requeue_true counted as time at a consumer",
+        ),
+        Correction(
+            r"policies/.* body\.fields\.",
+            r"is not a valid [^:]*$",
+            r"is not a valid [^:]*: expected ",
+            "the error of a policy's key did not say what is valid",
+        ),
+        Correction(
+            r"/api/exchanges/[^/]+/amq\..* body\.reason$",
+            "^'Access refused",
+            "belong to the broker",
+            "a reserved name was reported as a missing permission",
+        ),
+    ],
 }
 """By the last release whose answer was wrong."""
 
