@@ -235,7 +235,7 @@ def test_commands_do_what_the_settings_do_not(operator: Operator) -> None:
         target = cluster.group_of(queue) % 2 + 1
         operator.follow(operator.run("nodes"), "queues move", f"{queue} --to-shard {target}")
         assert cluster.group_of(queue) == target
-    operator.run("replicas 2")
+    operator.run("replicas 1")
     node.stop()
     cluster.restart(node)
     (warning,) = [line for line in node.log().splitlines() if "replicas = 2 has no effect" in line]
