@@ -51,7 +51,7 @@ test("a new shovel with an existing name is refused", async () => {
   assert.deepEqual(await api("GET", "parameters/shovel/%2F/resting"), before);
 });
 
-test("the deletion of a link names the backlog that goes with it", async () => {
+test("the deletion of a link names the backlog that goes with it, and asks again if that has grown", async () => {
   await page.getByRole("button", { name: "Pause: keyless" }).click();
   await dialog().getByRole("button", { name: "Pause" }).click();
   await row("keyless").getByText("paused").waitFor();
@@ -61,6 +61,9 @@ test("the deletion of a link names the backlog that goes with it", async () => {
   await page.getByRole("button", { name: "Delete: keyless" }).click();
   await dialog().getByText(/“keyless” in the virtual host “\/”.*Messages to be lost, as of now: 3\./).waitFor();
   await checkPage("link-deletion");
+  await api("POST", "exchanges/%2F/amq.topic/publish", { routing_key: "", payload: "d", payload_encoding: "string", properties: {} });
+  await dialog().getByRole("button", { name: "Delete" }).click();
+  await dialog().getByText("Messages to be lost, as of now: 4.").waitFor();
   await dialog().getByRole("button", { name: "Delete" }).click();
   await row("keyless").waitFor({ state: "detached" });
   await page.getByRole("button", { name: "Delete: resting" }).click();

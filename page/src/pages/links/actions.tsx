@@ -2,11 +2,11 @@
 import { deleteLink, loadLinkDeletion, pauseLink, restartLink, type Link } from "../../api/links";
 import { ActionButton } from "../../components/action-button";
 import { ConfirmButton } from "../../components/confirm-button";
-import { confirm } from "../../components/confirm-dialog";
+import { confirmCurrent } from "../../components/confirm-current";
 import { t } from "../../i18n";
 import { useAccess } from "../../hooks/access";
 import { isAdministrator, isPolicymaker } from "../../state/session";
-import { describeLoss } from "./backlog";
+import { backlogOf, describeLoss } from "./backlog";
 
 export function LinkActions({ link, onChange }: { link: Link; onChange: () => void }) {
   const texts = t.value.links;
@@ -22,9 +22,12 @@ export function LinkActions({ link, onChange }: { link: Link; onChange: () => vo
   });
 
   async function remove() {
-    const { etag, links } = await loadLinkDeletion(link);
-    const text = `${texts.questions.delete(subject)} ${describeLoss(links)}`;
-    return await confirm({ text, action: texts.actions.delete }) && deleteLink(link, etag).then(onChange);
+    const answer = await confirmCurrent({
+      load: () => loadLinkDeletion(link),
+      questionFor: ({ links }) => ({ text: `${texts.questions.delete(subject)} ${describeLoss(links)}`, action: texts.actions.delete }),
+      takesMore: (now, before) => backlogOf(now.links).waiting > backlogOf(before.links).waiting,
+    });
+    return answer !== null && deleteLink(link, answer.named.etag).then(onChange);
   }
 
   const isPaused = link.state === "paused";

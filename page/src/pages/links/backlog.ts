@@ -6,6 +6,12 @@ import { count } from "../../i18n/format";
 export function describeLoss(links: readonly Link[]): string {
   const texts = t.value.links.loss;
   if (links.every(({ buffers }) => buffers.length === 0)) return texts.none;
+  const { waiting, uncounted } = backlogOf(links);
+  return uncounted.size > 0 ? texts.uncounted(count(waiting), [...uncounted].join(", ")) : texts.counted(count(waiting));
+}
+
+/** `uncounted` has the brokers at which an unknown number waits. */
+export function backlogOf(links: readonly Link[]): { waiting: number; uncounted: ReadonlySet<string> } {
   let waiting = 0;
   const uncounted = new Set<string>();
   for (const { buffers, lag, state } of links) {
@@ -15,5 +21,5 @@ export function describeLoss(links: readonly Link[]): string {
     waiting += elsewhere.length > 0 ? Math.max(known, lag) : known;
     if (state !== "running") elsewhere.forEach(({ uri }) => uncounted.add(uri));
   }
-  return uncounted.size > 0 ? texts.uncounted(count(waiting), [...uncounted].join(", ")) : texts.counted(count(waiting));
+  return { waiting, uncounted };
 }
