@@ -286,7 +286,7 @@ class Administration:
     async def _sync_arguments(self, records: Sequence[QueueRecord]) -> None:
         """Sync the effective arguments of queues to their shards.
 
-        A shard that does not know a queue yet gets the current arguments with the queue's first use.
+        A shard that lacks a queue creates it now: another node's creation, with older arguments, may be on its way.
         """
         await self.await_moves([record.uid for record in records])
         by_group: dict[int, list[int]] = {}
@@ -297,14 +297,21 @@ class Administration:
 
     async def _sync_group(self, group: int, uids: Sequence[int]) -> None:
         metadata = self._core.metadata
-        existing = [uid for uid in uids if metadata.topology.queue_by_uid(uid) is not None]
+        existing = [record for uid in uids if (record := metadata.topology.queue_by_uid(uid)) is not None]
         if existing:
-            *others, last = existing
-            parts = [part for uid in others for part in arguments_command(metadata, uid, 0)]
+            *others, last = [record.uid for record in existing]
+            parts = [part for record in existing for part in self._create_if_new(record)]
+            parts += [part for uid in others for part in arguments_command(metadata, uid, 0)]
             # One reply is enough: a group applies its commands in order.
             await self._request(
                 group, lambda request_id: (*parts, *arguments_command(metadata, last, request_id))
             )
+
+    def _create_if_new(self, record: QueueRecord) -> commands.Parts:
+        core = self._core
+        is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
+        is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
+        return create_command(core.metadata, record) if is_new else ()
 
     async def submit(
         self,
@@ -382,19 +389,12 @@ class Administration:
         count: MessageCounter | None = None,
     ) -> object:
         """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
-        core = self._core
-
-        def create_if_new() -> commands.Parts:
-            is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
-            is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
-            return create_command(core.metadata, record) if is_new else ()
-
         subject = Detail("queue", action, record.vhost, record.name)
         return await self.submit(
             caller,
             change,
             record.group,
-            lambda request_id: create_if_new() + command(request_id),
+            lambda request_id: self._create_if_new(record) + command(request_id),
             subject=subject,
             count=count,
             queue=record,

@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import nullcontext
+from functools import partial
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from node.management.interfaces import Caller, UnansweredError
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.access.token_scopes import Identity
+from node.session.topology.queue_creation import create_command
 from tests.node.parts import context_of, directory_of, groups_of, host_of
 from tests.node.single_node import SHARD, SingleNode
 
@@ -203,6 +205,26 @@ def test_policy_applies_to_existing_messages() -> None:
     alone.core.submit(SHARD, four)
     alone.turn()
     assert [machine.counts(uid)[0] for uid in uids] == [6, 8]
+
+
+@pytest.mark.parametrize("is_deletion", [False, True])
+def test_older_creation_does_not_undo_an_answered_policy(is_deletion: bool) -> None:
+    """Another node may have sent the shard the queue's creation before the change, and that may arrive after it."""
+    alone = SingleNode(NEWEST)
+    metadata, machine = alone.core.metadata, alone.core.shards[SHARD]
+    set_policy(alone, {"max-length": 3})
+    alone.declare("jobs")
+    (record,) = metadata.topology.queues("/")
+    assert not machine.has_queue(record.uid)
+    older_arguments, on_its_way = record.effective_arguments, create_command(metadata, record)
+    if is_deletion:
+        administration = Administration(alone.core, alone.turn)
+        asyncio.run(administration.change(ADMIN, "", partial(changes.clear_policy, vhost="/", name="p")))
+    else:
+        set_policy(alone, {"dead-letter-exchange": "dead"})
+    alone.core.submit(SHARD, on_its_way)
+    alone.turn()
+    assert machine.arguments_of(record.uid)[0] == record.effective_arguments != older_arguments
 
 
 def test_reconciler_syncs_a_policy_to_the_shard() -> None:
