@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from bench.clusters import ClusterError
@@ -30,29 +30,65 @@ def _is_version_2() -> bool:
     return (ROOT / "cgroup.controllers").exists()
 
 
+def find_home(controller: str) -> Path:
+    """Where new groups belong. In version 2, it is the nearest group around this process that can give them a limit.
+
+    That is the root for root, and for a user of systemd the group that is delegated to that user.
+    """
+    if not _is_version_2():
+        return ROOT / controller
+    own = _own_group()
+    around = (group for group in (own, *own.parents) if group.is_relative_to(ROOT))
+    return next((group for group in around if can_limit_children(group, controller)), ROOT)
+
+
+def can_limit_children(group: Path, controller: str) -> bool:
+    """Whether this process may make groups of version 2 there, and move processes into them."""
+    if not all(os.access(group / name, os.W_OK) for name in (".", "cgroup.procs")):
+        return False
+    controllers = group / "cgroup.subtree_control"
+    return controllers.exists() and controller in controllers.read_text().split()
+
+
+@contextlib.contextmanager
+def new_group(controller: str, name: str, limits: Mapping[str, str]) -> Iterator[Path]:
+    """An empty group, which ends with the block. Raises OSError where this machine cannot."""
+    group = find_home(controller) / name
+    group.mkdir()
+    try:
+        for file, value in limits.items():
+            (group / file).write_text(value)
+        yield group
+    finally:
+        _remove(group)
+
+
 @contextlib.contextmanager
 def _limited(controller: str, groups: Sequence[Sequence[int]], limits: dict[str, str]) -> Iterator[None]:
     """Raises ClusterError where this machine cannot."""
-    home = ROOT if _is_version_2() else ROOT / controller
     with contextlib.ExitStack() as stack:
         try:
             for pids in groups:
-                group = home / f"warren-bench-{os.getpid()}-{pids[0]}"
-                group.mkdir()
-                stack.callback(_remove, group)
-                for file, value in limits.items():
-                    (group / file).write_text(value)
+                name = f"warren-bench-{os.getpid()}-{pids[0]}"
+                group = stack.enter_context(new_group(controller, name, limits))
                 for pid in pids:
                     (group / "cgroup.procs").write_text(str(pid))
         except OSError as error:
             raise ClusterError(
-                f"a limit needs root, and the controller {controller} in {home}: {error}"
+                f"a limit needs root, and the controller {controller} in {find_home(controller)}: {error}"
             ) from error
         yield
 
 
 def _remove(group: Path) -> None:
+    """A parent of version 2 takes no processes unless it is the root, so they join this process."""
+    is_parent_closed = _is_version_2() and group.parent != ROOT
+    refuge = _own_group() if is_parent_closed else group.parent
     for pid in (group / "cgroup.procs").read_text().split():
         with contextlib.suppress(ProcessLookupError):
-            (group.parent / "cgroup.procs").write_text(pid)
+            (refuge / "cgroup.procs").write_text(pid)
     group.rmdir()
+
+
+def _own_group() -> Path:
+    return ROOT / Path("/proc/self/cgroup").read_text().partition("0::/")[2].strip()

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from integration.cgroups.guest_tests import move_to_guests
 from integration.harness import Cluster
 from tests.own_contexts import hide_own_contexts
 
@@ -16,6 +17,11 @@ pytest.register_assert_rewrite("integration.upgrades.rolling")
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 hide_own_contexts()
+
+
+@pytest.hookimpl(trylast=True)  # after `-m` and `-k` have selected
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    move_to_guests(items)
 
 
 @pytest.fixture(scope="module")
