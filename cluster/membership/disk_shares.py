@@ -107,3 +107,20 @@ class DiskShares:
             size <= max(negligible * self.tolerance(name), self.tolerance(name) / 2 - self.excess(name))
             for name, size in change.items()
         )
+
+    def allows_swap(self, change: BytesDelta) -> bool:
+        """Whether a swap of two shards leaves the other balancers nothing to undo.
+
+        Queues move and spillover shards are placed only while a node is overfull, and each move lowers the sum in
+        `gain`. So no swap raises that sum meanwhile, however little and on whichever nodes. No swap makes a node
+        overfull either, so once none is, only the swaps go on.
+        """
+        if not self.is_known:
+            return True
+        overfull = self.overfull()
+        if overfull and self.gain(change) < 0:
+            return False
+        return self.tolerates(change) and all(
+            name in overfull or self.excess(name) + size <= self.tolerance(name)
+            for name, size in change.items()
+        )

@@ -70,8 +70,14 @@ def add_and_regroup_shards(roster: Roster, voting: Mapping[int, Collection[int]]
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid != METADATA_GROUP}
     room = DiskHeadroom(roster, usage, voting)
     dear = [gid for gid in range(1, known) if not room.is_cheap_to_copy(gid)]
-    # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
-    pinned = {gid: shards[gid] if room.members_without_room(gid) else voting[gid] for gid in dear}
+    shares = DiskShares(roster, usage)
+
+    def fits_anywhere(gid: int) -> bool:
+        is_tolerated = all(shares.tolerates({name: usage.size_of(gid)}) for name in shares.capacity)
+        return is_tolerated and not room.members_without_room(gid)
+
+    # A vote that has yet to be granted can go to another member at no cost, unless it could overfill that one.
+    pinned = {gid: voting[gid] if fits_anywhere(gid) else shards[gid] for gid in dear}
     held = {*usage.unsettled, *find_spillover_shards(roster, usage, active)}
     pinned |= {gid: voters for gid, voters in shards.items() if gid in held}
     gathered = gather(shards, pinned, may_replace)

@@ -4,7 +4,7 @@ A swap leaves each member its numbers of votes and leaderships, and keeps the co
 undo. The cost of a placement is the sum of the squares of each member's load and each node's stored bytes, both
 relative to a fair share. Each swap lowers it by a margin. So under a steady load the swaps end.
 
-No swap for the load fills a node so much that queues would move back (disk_shares.py).
+The disks come first: a swap must leave the moves of queues and the planner nothing to undo (`DiskShares.allows_swap`).
 """
 
 from collections import Counter
@@ -229,7 +229,10 @@ class _SwapSearch:
 
     def _fits(self, offer: Swap) -> bool:
         """Two processes of one node may each get a replica, so the first one counts against the second."""
-        incoming, fits = self._new_replicas(offer), self._shares.tolerates(self._resources[1].changes(offer))
+        incoming, fits = (
+            self._new_replicas(offer),
+            self._shares.allows_swap(self._resources[1].changes(offer)),
+        )
         for gid, node in incoming:
             fits = fits and self._disk_headroom.fits(gid, node)
             self._disk_headroom.reserve(gid, node)

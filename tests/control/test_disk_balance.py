@@ -211,8 +211,9 @@ def test_spillover_shard_and_other_shards_do_not_chase_each_other(seed: int) -> 
     assert model.received <= 2 * 3 * sum([each.size_bytes for each in model.backlogs])
 
 
-@pytest.mark.parametrize("seed", sweep(range(300), sample=range(6)))
+@pytest.mark.parametrize("seed", sweep([*range(300), 2035, 3457], sample=[*range(6), 2035, 3457]))
 def test_any_cluster_comes_to_rest_and_says_why(seed: int) -> None:
+    """While a node is overfull, a swap for the load could undo a move of queues in 2035, and a plan in 3457."""
     model = drawn(seed)
     assert model.received <= 4 * 3 * sum([each.size_bytes for each in model.backlogs])
     assert model.why() != explanation.MEASURING_TEXT

@@ -5,9 +5,11 @@ from dataclasses import replace
 
 import pytest
 
+from cluster.membership.disk_shares import DiskShares
 from cluster.membership.planner import add_and_regroup_shards, plan
 from cluster.membership.roster_changes import set_state
 from cluster.membership.swaps import IMBALANCE_MS_MIN, Swapper, swap
+from cluster.membership.usage import Disk
 from cluster.roster import LeaveReason, Roster, State
 from tests.cluster.membership.plans import GIB, NINE, borne, grown, moved_votes, refined, usage_of
 from tests.rosters import roster_of
@@ -125,3 +127,36 @@ def test_steady_load_comes_to_rest_and_no_disk_overflows(seed: int) -> None:
             history.append(roster.placements)
         roster = swapped
     assert len(history) < 8
+
+
+def shares_with(*held_gib: float) -> DiskShares:
+    """Of six nodes with 100 GiB each, whose share is 50 GiB, with a tolerance of 7.5 GiB."""
+    usage = usage_of(SIX)
+    usage.disks = dict.fromkeys(SIX.members, Disk(0, 100 * GIB, 0))
+    shares = DiskShares(SIX, usage)
+    for node, gib in zip(SIX.members, held_gib, strict=True):
+        shares.add(node, int(gib * GIB))
+    shares.mean_fill = 0.5
+    return shares
+
+
+def test_swap_may_make_the_disks_less_even_only_while_no_node_is_overfull() -> None:
+    uneven = {"n2": GIB, "n3": -GIB}
+    assert shares_with(50, 50, 50, 50, 50, 50).allows_swap(uneven)
+    with_overfull = shares_with(60, 50, 50, 50, 50, 40)
+    assert not with_overfull.allows_swap(uneven) and not with_overfull.allows_swap({"n1": 1, "n6": -1})
+    assert with_overfull.allows_swap({"n1": -GIB, "n6": GIB}) and with_overfull.allows_swap({})
+
+
+def test_swap_makes_no_node_overfull_even_by_a_little() -> None:
+    assert not shares_with(57.4, 50, 50, 50, 50, 42.6).allows_swap({"n1": GIB // 5, "n2": -GIB // 5})
+
+
+def test_busy_shards_swap_no_bytes_onto_an_overfull_node() -> None:
+    """The moves of queues would take them away again, and with them the load."""
+    large, *busy = shards_of(SIX, 1)[:1] + shards_of(SIX, 6)[:6]
+    usage = usage_of(SIX, dict.fromkeys(busy, BUSY), {large: 50 * GIB} | dict.fromkeys(busy, 1 << 20))
+    usage.disks = dict.fromkeys(SIX.members, Disk(0, 100 * GIB, 0))
+    before = DiskShares(SIX, usage)
+    assert "n1" in before.overfull()
+    assert DiskShares(swap(SIX, usage), usage).held["n1"] <= before.held["n1"]
