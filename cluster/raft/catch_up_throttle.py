@@ -22,8 +22,11 @@ BACKOFF_TICKS = 40
 
 
 class CatchUpThrottle:
+    """`awaits_room`: the replica acts as on a full disk, because its copy would fill it (repair/store_repair.py)."""
+
     def __init__(self, raft: Raft) -> None:
         self._raft = raft
+        self.awaits_room = False
         self._backoff_until = 0  # in ticks
         self._has_declined_large = False
 
