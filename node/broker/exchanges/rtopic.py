@@ -4,11 +4,12 @@ So the publisher chooses among the queues. In a topic exchange it is the other w
 patterns. The rules for patterns are the same.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
+from itertools import pairwise
 
 from node.broker.exchanges.exchange_type import BindingT
 from node.broker.exchanges.topic import Topic
-from node.broker.exchanges.topic_trie import TopicTrie, TrieNode, split_words
+from node.broker.exchanges.topic_trie import TrieNode, key_masks, split_words
 from node.broker.version import Behaviour
 
 
@@ -18,34 +19,31 @@ class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3
     def key_indexes(self) -> None:
         """The trie is searched the other way round."""
 
-    def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
-        return _matching(self.trie, routing_key)
+    def _reached(self, routing_keys: Sequence[str]) -> Collection[TrieNode[BindingT]]:
+        """Visit each node at most once, with all positions in the patterns that its key can lead to."""
+        reached: dict[TrieNode[BindingT], None] = {}
+        for masks, starts, ends in key_masks(map(_without_repeated_hashes, routing_keys)):
+            stars, hashes = masks.pop("*", 0), masks.pop("#", 0)
+            work = [(self.trie.root, starts)]
+            while work:
+                node, positions = work.pop()
+                at_hashes = positions & hashes
+                positions |= at_hashes << 1  # `#` needs no word
+                if positions & ends:
+                    reached[node] = None
+                after_any_word = at_hashes | (positions & stars) << 1
+                children = node.children
+                for word in children if after_any_word or len(children) <= len(masks) else masks:
+                    following = after_any_word | (positions & masks.get(word, 0)) << 1
+                    if following and word in children:
+                        work.append((children[word], following))
+        return reached
 
 
-def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[BindingT]]:
-    """Follow the pattern word by word, and keep all nodes of the trie that the words so far can reach."""
-    reached = {trie.root: None}
-    previous_word = ""
-    for word in split_words(pattern):
-        following: dict[TrieNode[BindingT], None] = {}
-        if word == "#":
-            if previous_word == "#":
-                continue  # all nodes below are reached already
-            for node in reached:
-                _add_subtree(following, node)
-        elif word == "*":
-            for node in reached:
-                following.update(dict.fromkeys(node.children.values()))
-        else:
-            following = {node.children[word]: None for node in reached if word in node.children}
-        reached, previous_word = following, word
-    return reached
-
-
-def _add_subtree(reached: dict[TrieNode[BindingT], None], top: TrieNode[BindingT]) -> None:
-    work = [top]
-    while work:
-        node = work.pop()
-        if node not in reached:
-            reached[node] = None
-            work.extend(node.children.values())
+def _without_repeated_hashes(pattern: str) -> str:
+    """`#.#` means the same as `#`."""
+    if "#.#" not in pattern:
+        return pattern
+    return ".".join(
+        [word for before, word in pairwise(["", *split_words(pattern)]) if not before == word == "#"]
+    )

@@ -32,8 +32,7 @@ class Topic(ExchangeType[BindingT], name="topic"):
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         """The bindings whose pattern matches one of the routing keys, each once."""
-        nodes = dict.fromkeys([node for key in routing_keys for node in self._reached(key)])
-        return [binding for node in nodes for binding in node.bound]
+        return [binding for node in self._reached(routing_keys) for binding in node.bound]
 
-    def _reached(self, routing_key: str) -> Collection[TrieNode[BindingT]]:
-        return self.trie.reached(routing_key)
+    def _reached(self, routing_keys: Sequence[str]) -> Collection[TrieNode[BindingT]]:
+        return self.trie.reached(*routing_keys)

@@ -1,11 +1,11 @@
 """The patterns of a topic exchange, in a trie, word by word.
 
-A lookup follows all paths at once, like an NFA, so it takes at most words times nodes steps. Backtracking would be
-exponential in the number of `#`. `node/session/publishing/_sorter.pyx` walks the same nodes in the same way.
+A lookup visits a node at most once, however many `#` lead to it, and however many words the key has. It carries the set
+of all positions in the key at which the node's pattern can end, as the bits of an integer. Backtracking would be
+exponential in the number of `#`, and following all paths word by word would cost words times nodes.
 """
 
-import sys
-from collections.abc import Collection, Hashable
+from collections.abc import Collection, Hashable, Iterable, Iterator
 from typing import Any, Final, Generic, TypeVar
 
 from node.broker.compact import SmallSet, intern_text, with_item, without_item
@@ -15,6 +15,14 @@ T = TypeVar("T")
 
 _NO_CHILDREN: Final[dict[str, Any]] = {}
 """All leaves share it, so it stays empty."""
+POSITIONS_MAX: Final = 8192
+"""Keys with about so many words together share one walk. Their masks take a few MiB at most."""
+
+KeyMasks = tuple[dict[str, int], int, int]
+"""Some keys, side by side. Each has a bit for the position before each of its words, and one for its end.
+
+These are the positions before each word, the first positions of the keys, and their ends.
+"""
 
 
 class TrieNode(CountedByOwner, Generic[T]):
@@ -63,12 +71,34 @@ class TopicTrie(Generic[T]):
             del parent.children[word]
         return node
 
-    def reached(self, routing_key: str) -> Collection[TrieNode[T]]:
-        """The nodes of all patterns that match the routing key."""
-        return self.match_within_limit(routing_key, sys.maxsize) or ()
+    def reached(self, *routing_keys: str) -> Collection[TrieNode[T]]:
+        """The nodes of all patterns that match one of the routing keys."""
+        reached: dict[TrieNode[T], None] = {}
+        for masks, starts, ends in key_masks(routing_keys):
+            before_words = masks["*"] = (1 << ends.bit_length()) - 1 - ends
+            masks["#"] = 0
+            work = [(self.root, starts)]
+            while work:
+                node, positions = work.pop()
+                if positions & ends:
+                    reached[node] = None
+                children = node.children
+                for word in children if len(children) <= len(masks) else masks:
+                    if word not in children or word not in masks:
+                        continue
+                    if word == "#":
+                        # The carry of the addition travels from each position to the end of its key.
+                        later = ((positions & before_words) + before_words) ^ before_words
+                        work.append((children[word], positions | later))
+                    elif matched := positions & masks[word]:
+                        work.append((children[word], matched << 1))
+        return reached
 
     def match_within_limit(self, routing_key: str, paths_max: int) -> Collection[TrieNode[T]] | None:
-        """The same. None: the lookup would have to follow more paths at once."""
+        """Like `reached`, but word by word, as `node/session/publishing/_sorter.pyx` does it.
+
+        None: the lookup would have to follow more paths at once.
+        """
         reached: dict[TrieNode[T], None] = {}
         _reach(reached, self.root)
         for word in split_words(routing_key):
@@ -92,6 +122,24 @@ class TopicTrie(Generic[T]):
 
 def split_words(key: str) -> list[str]:
     return key.split(".") if key else []
+
+
+def key_masks(keys: Iterable[str]) -> Iterator[KeyMasks]:
+    """A message may have thousands of keys, in its headers CC and BCC."""
+    masks: dict[str, int] = {}
+    starts, ends, position = 0, 0, 1
+    for key in keys:
+        starts |= position
+        for word in split_words(key):
+            masks[word] = masks.get(word, 0) | position
+            position <<= 1
+        ends |= position
+        position <<= 1
+        if position.bit_length() > POSITIONS_MAX:
+            yield masks, starts, ends
+            masks, starts, ends, position = {}, 0, 0, 1
+    if starts:
+        yield masks, starts, ends
 
 
 def _reach(reached: dict[TrieNode[T], None], node: TrieNode[T] | None) -> None:

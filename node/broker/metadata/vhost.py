@@ -466,12 +466,10 @@ class Vhost:
 def _without_wildcards_for_temporary_topics(
     node: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
 ) -> list[Binding]:
-    return [
-        binding
-        for key in routing_keys
-        for binding in node.matcher.match((key,), message)
-        if binding.routing_key == key or not key.startswith(TEMPORARY_KEY_PREFIX)
-    ]
+    temporary = dict.fromkeys([key for key in routing_keys if key.startswith(TEMPORARY_KEY_PREFIX)])
+    others = [key for key in routing_keys if key not in temporary]
+    exact = [each for each in node.matcher.match(list(temporary), message) if each.routing_key in temporary]
+    return [*node.matcher.match(others, message), *exact]
 
 
 def _count_route_memory(node: ExchangeNode, sizes: Sizes) -> None:

@@ -36,13 +36,20 @@ def test_message_reaches_the_queues_that_its_pattern_matches(pattern: str, expec
 WORDS = st.lists(st.sampled_from(["a", "b", "", "*", "#"]), max_size=6).map(".".join)
 
 
-@given(st.lists(WORDS, max_size=12, unique=True), WORDS)
-def test_match_agrees_with_the_definition_of_topics(keys: list[str], pattern: str) -> None:
+@given(st.lists(WORDS, max_size=12, unique=True), st.lists(WORDS, min_size=1, max_size=3))
+def test_match_agrees_with_the_definition_of_topics(keys: list[str], patterns: list[str]) -> None:
     """The roles are exchanged: what a topic exchange takes for a pattern is plain words in a binding here."""
     expected = [
-        f"q{number}" for number, key in enumerate(keys) if naive_match(split_words(pattern), split_words(key))
+        f"q{number}"
+        for number, key in enumerate(keys)
+        if any(naive_match(split_words(pattern), split_words(key)) for pattern in patterns)
     ]
-    assert sorted(LoneExchange("x-rtopic", *keys).match(pattern)) == sorted(expected)
+    driver = MetadataDriver()
+    driver.exchange("x", "x-rtopic")
+    for number, key in enumerate(keys):
+        driver.queue(f"q{number}")
+        driver.bind("x", f"q{number}", key)
+    assert sorted(driver.route_all("x", *patterns)) == sorted(expected)
 
 
 def test_each_key_of_a_message_is_a_pattern() -> None:

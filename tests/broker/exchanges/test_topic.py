@@ -1,13 +1,17 @@
 """The topic trie, AMQP 3.1.3.3, against examples and against the definition."""
 
+import random
 from typing import Any
+from unittest import mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from node.broker.exchanges import topic_trie
 from node.broker.exchanges.topic_trie import TopicTrie, split_words
 from tests.broker.exchanges.topic_model import naive_match
+from tests.broker.metadata.driver import MetadataDriver
 from tests.counting import counted
 
 
@@ -94,3 +98,32 @@ def test_many_hashes_do_not_explode() -> None:
     with counted() as work:
         assert bound(trie, ".".join(["a"] * 120)) == []
     assert work.lines < 50 * 60 * 120
+
+
+@given(st.lists(WORDS, max_size=12), st.lists(WORDS, max_size=6), st.integers(1, 40))
+def test_keys_that_share_a_walk_match_as_each_alone(patterns: list[str], keys: list[str], size: int) -> None:
+    """No wildcard reaches from one key into the next."""
+    trie: TopicTrie[int] = TopicTrie()
+    for uid, pattern in enumerate(patterns):
+        trie.add(pattern, uid)
+    with mock.patch.object(topic_trie, "POSITIONS_MAX", size):
+        together = set(trie.reached(*keys))
+    assert together == {node for key in keys for node in trie.match_within_limit(key, 1000) or ()}
+
+
+@pytest.mark.parametrize("key_count", [1, 50])
+@pytest.mark.parametrize("exchange_type", ["topic", "x-rtopic"])
+def test_message_costs_a_few_steps_for_each_word_of_the_bindings(exchange_type: str, key_count: int) -> None:
+    """Neither the words of its keys nor their number multiply that."""
+    draw = random.Random(1)
+    patterns = [".".join([f"#.{draw.choice('ab*')}" for _ in range(60)]) for _ in range(50)]
+    keys = [".".join(draw.choices("ab", k=120)) for _ in range(50)]
+    bound_keys, sent = (patterns, keys) if exchange_type == "topic" else (keys, patterns)
+    driver = MetadataDriver()
+    driver.exchange("x", exchange_type)
+    driver.queue("q")
+    for key in bound_keys:
+        driver.bind("x", "q", key)
+    with counted() as work:
+        assert driver.route_all("x", *sent[:key_count]) == ["q"]
+    assert work.lines < 20 * 50 * 120
