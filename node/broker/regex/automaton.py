@@ -6,15 +6,20 @@ goes into the log beside the pattern. Matching takes one step for each character
 """
 
 import struct
+import sys
 from array import array
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Collection, Sequence
 from functools import lru_cache
 
 from node.errors import PreconditionFailed
 
 _HEAD = struct.Struct(">HH")  # states, classes of characters
 CACHED_PATTERNS_MAX = 1024
+REQUIRED_TEXT_SIZE_MAX = 64
+SEARCHED_CELLS_MAX = 8192
+"""In a larger table, `required_text` looks only at how a name must begin."""
 
 
 class Automaton:
@@ -45,6 +50,47 @@ class Automaton:
                 break
             state = self._transitions[state][bisect_right(self._char_class_starts, ord(character))]
         return self._accepting[state]
+
+    def required_text(self) -> str:
+        """A text that occurs in each name that matches. It may be empty."""
+        is_large = len(self._transitions) * len(self._transitions[0]) > SEARCHED_CELLS_MAX
+        return max(self._required_prefix(), "" if is_large else self._text_before_accepting(), key=len)
+
+    def _required_prefix(self) -> str:
+        text, state = "", 0
+        while not self._accepting[state] and len(text) < REQUIRED_TEXT_SIZE_MAX:
+            row = self._transitions[state]
+            char_classes = [
+                char_class
+                for char_class, target in enumerate(row)
+                if self._accepting[target] or not self._is_absorbing[target]
+            ]
+            if not (character := self._only_character(char_classes)):
+                break
+            text, state = text + character, row[char_classes[0]]
+        return text
+
+    def _text_before_accepting(self) -> str:
+        """What a name has just before it reaches an accepting state for the first time."""
+        edges_into: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
+        for state, row in enumerate(self._transitions):
+            if not self._accepting[state]:
+                for char_class, target in enumerate(row):
+                    edges_into[target].append((state, char_class))
+        text, states = "", {state for state, is_accepting in enumerate(self._accepting) if is_accepting}
+        while 0 not in states and len(text) < REQUIRED_TEXT_SIZE_MAX:
+            edges = [edge for state in states for edge in edges_into[state]]
+            if not (character := self._only_character({char_class for _, char_class in edges})):
+                break
+            text, states = character + text, {source for source, _ in edges}
+        return text
+
+    def _only_character(self, char_classes: Collection[int]) -> str:
+        """Empty unless these classes have exactly one character together."""
+        starts = self._char_class_starts
+        if len(char_classes) != 1 or not 0 < (number := min(char_classes)) < len(starts):
+            return ""
+        return chr(starts[number - 1]) if starts[number] == starts[number - 1] + 1 <= sys.maxunicode else ""
 
     def encode(self) -> bytes:
         bounds = struct.pack(f">{len(self._char_class_starts)}I", *self._char_class_starts)

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from node.broker.argument_tables import Arguments, encode_table
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
-from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.policies.policy import Policy, Ranking
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.broker.regex.compiler import compile_pattern
 from node.system.cooperative import yield_if_due
@@ -84,7 +84,10 @@ async def find_touched(metadata: MetadataMachine, proposal: ProposedChanges) -> 
         yield Touched(queue, replace(queue, online=encode_table(online)))
     for vhost, changes in proposal.policies.items():
         proposed = proposed_policies(metadata, vhost, changes)
-        wanted = [each for each in chain(*proposed.ranked) if (each.is_operator, each.name) in changes]
+        wanted = [
+            Ranking([each for each in ranked if (each.is_operator, each.name) in changes])
+            for ranked in proposed.ranked
+        ]
         # A copy, because the metadata changes while this yields.
         records: list[Record] = []
         if metadata.topology.exchange(vhost, "") is not None:  # else an import has yet to add the vhost
@@ -104,9 +107,11 @@ async def find_touched(metadata: MetadataMachine, proposal: ProposedChanges) -> 
             await yield_if_due()
 
 
-def _matching(policies: Iterable[Policy], record: Record) -> tuple[Policy, ...]:
-    kind = kind_of(record)
-    return tuple([each for each in policies if each.matches(kind, record.name)])
+def _matching(rankings: Iterable[Ranking], record: Record) -> tuple[Policy, ...]:
+    kind, name = kind_of(record), record.name
+    return tuple(
+        [each for ranked in rankings for each in ranked.candidates(name) if each.matches(kind, name)]
+    )
 
 
 def proposed_policies(metadata: MetadataMachine, vhost: str, changes: PolicyChanges) -> VhostPolicies:
@@ -116,9 +121,7 @@ def proposed_policies(metadata: MetadataMachine, vhost: str, changes: PolicyChan
         former = policies.pop(key, None)
         if policy is not None:
             policies[key] = policy if former is None else replace(policy, uid=former.uid)
-    proposed = VhostPolicies()
-    proposed.update(policies.values())
-    return proposed
+    return VhostPolicies(policies.values())
 
 
 def under_policies(record: Record, policies: VhostPolicies) -> Record:

@@ -124,8 +124,7 @@ def _under_policy(record: QueueRecord, policy: Policy) -> QueueRecord:
     assert record.policy_lookup is not None
     present = chain(*record.policy_lookup.vhost_policies.ranked)
     others = [each for each in present if (each.is_operator, each.name) != (policy.is_operator, policy.name)]
-    policies = VhostPolicies()
-    policies.update([*others, replace(policy, automaton=compile_pattern(policy.pattern))])
+    policies = VhostPolicies([*others, replace(policy, automaton=compile_pattern(policy.pattern))])
     changed = under_policies(record, policies)
     assert isinstance(changed, QueueRecord)
     return changed

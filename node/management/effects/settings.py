@@ -195,7 +195,9 @@ def show_hidden_policies(record: QueueRecord) -> list[dict[str, str]]:
     return [
         {"source": "operator_policy" if policy.is_operator else "policy", "policy": policy.name}
         for ranked in (record.policy_lookup.vhost_policies.ranked if record.policy_lookup is not None else ())
-        for policy in [each for each in ranked if each.applies_to(record.type, record.name)][1:]
+        for policy in [
+            each for each in ranked.candidates(record.name) if each.applies_to(record.type, record.name)
+        ][1:]
     ]
 
 

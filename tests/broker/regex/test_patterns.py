@@ -5,6 +5,7 @@ import inspect
 import re
 import sys
 from collections.abc import Callable
+from itertools import product
 from random import Random
 
 import pytest
@@ -168,3 +169,27 @@ def test_accepted_permission_works_whatever_the_stack_depth(pattern: str) -> Non
 def test_compilation_leaves_nothing_to_the_collector(pattern: str) -> None:
     with no_cycles(), contextlib.suppress(PreconditionFailed):
         compile_pattern.__wrapped__(pattern)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "text"),
+    [
+        ("^orders[.]", "orders."),
+        ("orders", "orders"),
+        ("[.]dlq$", ".dlq"),
+        ("^ab(c|d)+", "ab"),
+        ("a|b", ""),
+        ("", ""),
+    ],
+)
+def test_required_text_is_found(pattern: str, text: str) -> None:
+    assert decode_automaton(compile_pattern(pattern)).required_text() == text
+
+
+def test_each_name_that_matches_has_the_required_text() -> None:
+    pieces = ("a", "b", "ab", "a*", "b?", ".", "(a|bb)", "^", "$", "|", "(?!a)")
+    names = ["".join(each) for size in range(5) for each in product("ab\n", repeat=size)]
+    for pattern in map("".join, product(pieces, repeat=3)):
+        automaton = decode_automaton(compile_pattern(pattern))
+        text = automaton.required_text()
+        assert all(text in name for name in names if automaton.matches(name)), pattern

@@ -1,7 +1,10 @@
 """A policy: which queues and exchanges it matches, and which of several matching policies wins."""
 
-from collections.abc import Iterable
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import compress, repeat
+from operator import attrgetter, contains
 
 from node.broker.argument_tables import Arguments, decode_table
 from node.broker.queue_arguments import COLOCATE, REFUSED_BY_STREAMS, argument_of_policy_key
@@ -17,6 +20,7 @@ APPLY_TO = {
     "exchanges": ("exchange",),
 }
 """RabbitMQ's values of `apply-to`, and the kinds of entities that each covers."""
+_RANK = attrgetter("rank")
 
 
 def check_apply_to(apply_to: str) -> None:
@@ -39,6 +43,9 @@ class Policy:
         apply_to: a key of `APPLY_TO`.
         priority: the highest wins; among equals the oldest.
         table: the definition, encoded (`argument_tables`).
+
+    Attributes:
+        required_text: a name without it does not match, so the automaton need not run.
     """
 
     uid: int
@@ -50,6 +57,11 @@ class Policy:
     apply_to: str
     priority: int
     table: bytes
+    required_text: str = field(init=False, compare=False, repr=False)
+
+    def __post_init__(self) -> None:
+        text = decode_automaton(self.automaton).required_text() if self.automaton else ""
+        object.__setattr__(self, "required_text", text)
 
     @property
     def definition(self) -> Arguments:
@@ -72,7 +84,8 @@ class Policy:
 
     def matches(self, kind: str, name: str) -> bool:
         """By its pattern and `apply_to` alone."""
-        return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
+        is_candidate = self.required_text in name and kind in APPLY_TO.get(self.apply_to, ())
+        return is_candidate and decode_automaton(self.automaton).matches(name)
 
     @property
     def rank(self) -> tuple[int, int]:
@@ -80,10 +93,37 @@ class Policy:
         return -self.priority, self.uid
 
 
-def by_rank(policies: Iterable[Policy]) -> tuple[Policy, ...]:
-    return tuple(sorted(policies, key=lambda policy: policy.rank))
+class Ranking:
+    """Policies by rank. To search them takes a step of Python only for those whose `required_text` a name has."""
 
+    __slots__ = ("_policies", "_texts")
 
-def first_matching(policies: Iterable[Policy], kind: str, name: str) -> Policy | None:
-    """Args: policies: sorted by rank."""
-    return next((policy for policy in policies if policy.applies_to(kind, name)), None)
+    def __init__(self, policies: Iterable[Policy] = ()) -> None:
+        self._policies = sorted(policies, key=_RANK)
+        self._texts = [policy.required_text for policy in self._policies]
+
+    def __len__(self) -> int:
+        return len(self._policies)
+
+    def __iter__(self) -> Iterator[Policy]:
+        return iter(self._policies)
+
+    def add(self, policy: Policy) -> None:
+        at = bisect_right(self._policies, policy.rank, key=_RANK)
+        self._policies.insert(at, policy)
+        self._texts.insert(at, policy.required_text)
+
+    def remove(self, policy: Policy) -> None:
+        at = bisect_left(self._policies, policy.rank, key=_RANK)
+        assert self._policies[at] is policy, "no two stored policies have the same rank"
+        del self._policies[at], self._texts[at]
+
+    def candidates(self, name: str) -> Iterator[Policy]:
+        """By rank, all that match a name, and maybe others."""
+        return compress(self._policies, map(contains, repeat(name), self._texts))
+
+    def first_applying(self, kind: str, name: str) -> Policy | None:
+        for policy in self.candidates(name):
+            if policy.applies_to(kind, name):
+                return policy
+        return None

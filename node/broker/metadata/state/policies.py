@@ -14,6 +14,7 @@ from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import PRIORITY_BIAS, ChangeKind
 from node.broker.metadata.effects import PolicyChanged
+from node.broker.metadata.policies.lookup import PolicyChange
 from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT
@@ -62,10 +63,11 @@ class Policies(MetadataPart):
         table: bytes,
     ) -> Steps[PolicyChanged]:
         self._context.require_vhost(vhost)
+        ranking = self._context.vhosts[vhost].vhost_policies.ranked[is_operator]
         check_name_size("policy", name)
         decode_automaton(automaton)  # a corrupt table raises 406 now, and not in some later lookup
         current = self.get(vhost, name, is_operator=is_operator)
-        if current is None and len(self.in_vhost(vhost, is_operator=is_operator)) >= POLICIES_MAX:
+        if current is None and len(ranking) >= POLICIES_MAX:
             raise PreconditionFailed(f"vhost '{vhost}' has {POLICIES_MAX} policies, and no more are possible")
         revision = self._context.new_uid(meta)
         uid = current.uid if current is not None else revision
@@ -73,6 +75,7 @@ class Policies(MetadataPart):
             uid, is_operator, vhost, name, pattern, automaton, apply_to, priority - PRIORITY_BIAS, table
         )
         self._put(policy)
+        self._report_replaced(policy)
         changed = (policy,) if current is None else (current, policy)
         yield from self._colocation.on_policies_changed(changed)
         return PolicyChanged(current is None, changed)
@@ -90,32 +93,23 @@ class Policies(MetadataPart):
         return PolicyChanged(created=False, policies=(policy,))
 
     def drop_all_in(self, vhost: str) -> None:
-        if policies := self._policies.get(vhost):
-            for policy in policies.values():
-                self._context.rows.drop(RowKind.POLICY, policy.uid)
-                self._report_replaced(policy)
-            policies.clear()
-            self._update_vhost(vhost)
-            del self._policies[vhost]
+        for policy in list(self._policies.get(vhost, {}).values()):
+            self._drop(policy)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         fields[6] -= PRIORITY_BIAS
-        policy = Policy(uid, *fields)
-        self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
-        self._context.vhosts[policy.vhost].vhost_policies.add(policy)
-        self._context.vhosts[policy.vhost].invalidate_routes()
-        self._context.rows.put(RowKind.POLICY, uid, policy)
+        self._put(Policy(uid, *fields))
 
     def _put(self, policy: Policy) -> None:
+        old = self.get(policy.vhost, policy.name, is_operator=policy.is_operator)
         self._policies.setdefault(policy.vhost, {})[policy.is_operator, policy.name] = policy
-        self._update_vhost(policy.vhost)
+        self._update_vhost(policy.vhost, PolicyChange(policy.is_operator, old, policy))
         self._context.rows.put(RowKind.POLICY, policy.uid, policy)
-        self._report_replaced(policy)
 
     def _drop(self, policy: Policy) -> None:
         policies = self._policies[policy.vhost]
         del policies[policy.is_operator, policy.name]
-        self._update_vhost(policy.vhost)
+        self._update_vhost(policy.vhost, PolicyChange(policy.is_operator, policy, None))
         if not policies:
             del self._policies[policy.vhost]
         self._context.rows.drop(RowKind.POLICY, policy.uid)
@@ -125,7 +119,7 @@ class Policies(MetadataPart):
         for on_replaced in () if policy.is_operator else self.on_replaced:
             on_replaced((policy.vhost, POLICY_COMPONENT, policy.name))
 
-    def _update_vhost(self, vhost: str) -> None:
+    def _update_vhost(self, vhost: str, change: PolicyChange) -> None:
         host = self._context.vhosts[vhost]
-        host.vhost_policies.update(self._policies[vhost].values())
+        host.vhost_policies.change(change)
         host.invalidate_routes()

@@ -8,11 +8,12 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Scope
+from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.queue_arguments import Settings
 from node.broker.regex.compiler import compile_pattern
 from node.errors import PreconditionFailed
 from tests.broker.metadata.driver import NODE, MetadataDriver, message
+from tests.counting import counted
 
 REQUEST_ID = 1
 
@@ -90,9 +91,47 @@ def test_change_takes_no_longer_with_more_queues() -> None:
     assert {record.settings.length_max for record in records} == {5}
 
 
+def _lines_to_resolve(records: list[QueueRecord]) -> float:
+    """For each queue."""
+    with counted() as work:
+        for record in records:
+            assert record.policy is not None
+    return work.lines / len(records)
+
+
+def _tenants(driver: MetadataDriver, pattern: str) -> list[QueueRecord]:
+    for number in range(100):
+        put(driver, f"tenant{number}", {"max-length": 5}, pattern.format(number))
+    return [driver.queue(f"tenant{number}.jobs.{number}") for number in range(100)]
+
+
+def test_change_costs_a_queue_one_match_however_many_policies_there_are() -> None:
+    """These patterns require no text that tells them apart."""
+    driver = MetadataDriver()
+    records = _tenants(driver, "^[st]enant{}[.:]")
+    _lines_to_resolve(records)
+    put(driver, "other", {"max-length": 5}, "^[xy]", priority=1)
+    assert _lines_to_resolve(records) < 60
+    put(driver, "tenant7", {"max-length": 6}, "^[st]enant7[.:]")
+    clear(driver, "other")
+    assert _lines_to_resolve(records) < 100
+
+
+@pytest.mark.parametrize("pattern", ["^tenant{}\\.", "tenant{}\\.", "\\.{}$", "^tenant{}\\.(jobs|mail)"])
+def test_search_of_all_policies_skips_those_whose_text_a_name_lacks(pattern: str) -> None:
+    """It is needed after a start, and when the policy of a queue is deleted."""
+    driver = MetadataDriver()
+    records = _tenants(driver, pattern)
+    put(driver, "all", {"max-length": 1}, priority=1)
+    _lines_to_resolve(records)
+    clear(driver, "all")
+    assert _lines_to_resolve(records) < 200
+
+
+@pytest.mark.parametrize("share", [1, 0.2])
 @pytest.mark.parametrize("seed", range(5))
-def test_policy_lookup_is_current_after_each_change(seed: int) -> None:
-    """Whatever the lookup has cached."""
+def test_policy_lookup_is_current_after_each_change(seed: int, share: float) -> None:
+    """Whatever the lookup has cached. It is asked after this share of the changes."""
     rng = random.Random(seed)
     driver = MetadataDriver()
     for name in ("a", "ab", "abc", "b"):
@@ -110,7 +149,7 @@ def test_policy_lookup_is_current_after_each_change(seed: int) -> None:
                 rng.choice(("a", "b", "^ab", "c$")),
                 **how,
             )
-        for record in driver.machine.topology.queues("/"):
+        for record in [each for each in driver.machine.topology.queues("/") if rng.random() < share]:
             expected = [
                 min(
                     [each for each in of_kind if each.applies_to(record.type, record.name)],
