@@ -84,6 +84,7 @@ from node.runtime.scrub.scrubber import Scrubber
 from node.runtime.standby.blank_node import Standby
 from node.runtime.standby.other_site import POLL_MS, OtherSite
 from node.runtime.standby.primary_client import PrimaryClient
+from node.runtime.start_swap import swap_when_needed
 from node.runtime.startup import Resources, claim_resources
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin
@@ -94,7 +95,8 @@ from node.storage.roster_file import NO_SECRET_TEXT
 from node.storage.writer import Writer
 from node.system import swap
 from node.system.file_descriptors import clients_max
-from node.system.memory import is_out_of_memory, tune_gc, usage
+from node.system.memory import tune_gc, usage
+from node.system.memory_alarm import is_out_of_memory
 from node.system.restart import forbid_restart, restart
 
 logger = logging.getLogger(__name__)
@@ -203,12 +205,8 @@ class Node:
         if not await wait_for_memory(self._config, self._resources, self._out_of_memory, waiting, self._stop):
             return
         resources, standby = self._resources, self._build_standby()
-        swap.start(
-            resources.directory.path,
-            limit_bytes=self._memory_limit.poll(),
-            share=self._out_of_memory.swap_share,
-            disk_free_bytes_min=self._config.disk_free_bytes_min,
-        )
+        directory, disk_free_bytes_min = resources.directory.path, self._config.disk_free_bytes_min
+        self._spawn(swap_when_needed(self._out_of_memory, self._memory_limit, directory, disk_free_bytes_min))
         status = BootstrapStatus(self._config, self._siblings) if standby is None else standby.status
         if not await self._bootstrap.join(status, resources.http, resources.https, self._stop, standby):
             return

@@ -23,7 +23,7 @@ PATCH = f"""
 import pathlib, sys
 from node.management import memory_holders
 from node.management.api.resources.topology import streams
-from node.system.memory import MemoryAlarm
+from node.system.memory_alarm import MemoryAlarm
 
 file, surveys, limits, measure = pathlib.Path(sys.argv[-1]).with_name("short-holder"), [], {{}}, MemoryAlarm.poll
 memory_holders.LISTED_HOLDERS_MAX = memory_holders.LISTED_SIZE_RATIO_MAX = 1 << 30

@@ -1,7 +1,9 @@
 """A process that runs out of memory says so, and the next one starts with its links held back."""
 
 import contextlib
+import os
 import resource
+import signal
 from pathlib import Path
 
 import pytest
@@ -26,7 +28,7 @@ def _link_state(node: Node) -> tuple[str, str]:
     return link["state"], link["reason"]
 
 
-def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(tmp_path: Path) -> None:
+def test_node_that_aborts_during_its_alarm_holds_back_until_a_clean_restart(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1, is_relayed=False) as cluster:
         (node,) = cluster.nodes
         node.api("PUT", "parameters/shovel/%2F/s", {"value": SHOVEL})
@@ -35,7 +37,9 @@ def test_node_that_is_killed_during_its_alarm_holds_back_until_a_clean_restart(t
             node.pid, resource.RLIMIT_DATA, (_data_bytes(node) * 21 // 20, resource.RLIM_INFINITY)
         )
         assert wait_for(lambda: "memory alarm" in (node.home / "data" / "warren.memory").read_text(), 60)
-        node.kill()
+        resource.prlimit(node.pid, resource.RLIMIT_CORE, (0, 0))
+        os.kill(node.pid, signal.SIGABRT)  # as a library does that gets no memory
+        assert wait_for(lambda: not node.is_running, 60)
         node.start()
         cluster.wait_ready()
         assert "ended during a memory alarm" in _alarms(node)["out_of_memory"]

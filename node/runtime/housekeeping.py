@@ -12,7 +12,8 @@ from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import ResyncTask
 from node.runtime.startup import Resources
 from node.system import logs
-from node.system.memory import CycleCollector, HeapTrimmer, trim
+from node.system.allocators import CycleCollector, HeapTrimmer
+from node.system.memory import trim
 
 INTERVAL_MS = 1_000
 GC_INTERVAL_MS = 600_000

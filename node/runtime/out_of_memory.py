@@ -3,12 +3,13 @@
 They are what takes memory again by itself after a start. An operator has the HTTP API meanwhile, and is told what held
 most. They go on when the node has room, after a time that doubles with each relapse.
 
-A start lasts until the node has replayed its logs, and has neither the memory alarm nor that hold. Until then, it swaps
-out what does not fit (node/system/swap.py). If it runs out all the same, the next start swaps earlier. If that fails
+A start lasts until the node has replayed its logs, and has neither the memory alarm nor that hold. Until then, it may
+swap out what does not fit (start_swap.py). If it runs out all the same, the next start swaps earlier. If that fails
 too, swapping does not help, and the node waits for a higher limit, or for the time of the hold.
 
-A process that the kernel kills cannot say anything. So each keeps a note in its data directory, which a clean stop
-removes. The next one reads there whether the memory alarm was on, and how often the kernel had killed by then.
+A process that the kernel kills cannot say anything. So each keeps a note in its data directory. The next one reads
+there how much memory it used, whether its alarm was on, and how often the kernel had killed by then. An end that the
+kernel has not counted, such as by `kill -9`, says nothing about memory. A clean stop leaves only the use in the note.
 """
 
 import contextlib
@@ -27,7 +28,10 @@ from node.management.alarms.privacy import read_text
 from node.management.finding import Finding, Text
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import MemoryGuard
-from node.system.memory import CLEAR_SHARE, oom_kills, usable_bytes
+from node.storage.crash_marker import count_crashes
+from node.system.cgroup import oom_kills
+from node.system.memory import Usage, usable_bytes, usage
+from node.system.memory_alarm import CLEAR_SHARE
 
 logger = logging.getLogger(__name__)
 
@@ -41,6 +45,9 @@ HOLD_S_MAX: Final = 960
 STABLE_S: Final = 600
 """After so long without a hold, an end is no relapse."""
 FAILED_STARTS_BEFORE_WAIT: Final = 2
+REFRESH_S: Final = 5
+"""So often the note gets the kills that this process has survived, and the memory that it uses."""
+USAGE_STEP_BYTES: Final = 8 << 20
 
 CAUSE_ALLOCATION_FAILED: Final = "ran out of memory"
 CAUSE_MEMORY_ALARM: Final = "ended during a memory alarm, probably killed for its memory"
@@ -49,46 +56,64 @@ CAUSE_KILLED: Final = "was probably killed by the kernel for its memory"
 
 @dataclass(slots=True, frozen=True)
 class _Marker:
-    """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row.
+    """`cause` is what an end for lack of memory would mean now, and `ends` how many there were in a row.
+
+    `kills` and `crashes` are those of `oom_kills` and `count_crashes`. `resident_bytes` and `data_bytes` are those of
+    `Usage`, with what is swapped.
 
     `start_bytes` is the memory with which the process starts, and 0 once the start has succeeded. So many
     `failed_starts` in a row have run out of that much memory, or of more.
     """
 
-    boot: str = ""
-    kills: int = 0
+    kills: dict[str, int] = field(default_factory=dict)
+    crashes: int = 0
     cause: str = ""
     holders: Text = field(default_factory=Text)
     ends: int = 0
     start_bytes: int = 0
     failed_starts: int = 0
+    resident_bytes: int = 0
+    data_bytes: int = 0
 
 
 class OomRecovery:
-    """Reads the note of the last process, and writes that of this one. The callables are replaced in tests."""
+    """Reads the note of the last process, and writes that of this one. The callables are replaced in tests.
+
+    Attributes:
+        last_usage: of the last process, as far as it is known.
+    """
 
     def __init__(
         self,
         directory: Path,
         *,
-        kills: Callable[[], tuple[str, int]] = oom_kills,
+        kills: Callable[[], dict[str, int]] = oom_kills,
+        usage: Callable[[], Usage] = usage,
         usable_bytes: Callable[[], int] = usable_bytes,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self._marker_path, self._clock = directory / MARKER_FILE, clock
-        boot, count = kills()
-        last = self._read()
-        was_killed = last.boot == boot and count > last.kills
+        self._kills, self._usage, self._refresh_at_s = kills, usage, 0.0
+        last, counts, crashes = self._read(), kills(), 0
+        with contextlib.suppress(OSError):
+            crashes = count_crashes(directory / "store")
+        # A library that lacks memory may abort.
+        was_killed, has_crashed = _was_killed(last.kills, counts), crashes > last.crashes
         cause = last.cause or (CAUSE_KILLED if was_killed else "")
-        has_start_failed = last.start_bytes > 0 and (was_killed or cause == CAUSE_ALLOCATION_FAILED)
-        self._marker = _Marker(
-            boot,
-            count,
+        if cause == CAUSE_MEMORY_ALARM and was_killed is False and not has_crashed:
+            cause = ""
+        has_start_failed = last.start_bytes > 0 and (bool(was_killed) or cause == CAUSE_ALLOCATION_FAILED)
+        self._marker = replace(
+            last,
+            kills=counts,
+            crashes=crashes,
+            cause="",
+            holders=Text(),
             ends=last.ends + 1 if cause else 0,
-            start_bytes=last.start_bytes,
             failed_starts=last.failed_starts + has_start_failed,
         )
-        self._was_start_cut_short = last.start_bytes > 0
+        self.last_usage = Usage(last.resident_bytes, last.data_bytes, 0)
+        self._has_start_crashed = last.start_bytes > 0 and has_crashed
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
         self._usable_bytes = usable_bytes
         self._has_waited = self._is_written = self._is_viable = False
@@ -110,9 +135,14 @@ class OomRecovery:
         return self._marker.start_bytes > 0
 
     @property
+    def has_start_failed(self) -> bool:
+        """Whether the last start has run out of as much memory as this one has."""
+        return self._marker.failed_starts > 0
+
+    @property
     def swap_share(self) -> float:
-        """Of its limit, from which on the start swaps. A library that lacks memory may abort, which leaves no cause."""
-        return CLEAR_SHARE * 0.5 ** max(self._marker.failed_starts, self._was_start_cut_short)
+        """Of its limit, from which on a start that does not fit swaps."""
+        return CLEAR_SHARE * 0.5 ** max(self._marker.failed_starts, self._has_start_crashed)
 
     @property
     def should_restart(self) -> bool:
@@ -162,6 +192,7 @@ class OomRecovery:
             cause = "" if holders is None else CAUSE_MEMORY_ALARM
             self._marker = replace(before, cause=cause, holders=holders or Text(), ends=ends)
             self._check_start()
+            self._refresh()
         return self._marker != before
 
     def fail(self, holders: Callable[[], Text]) -> str:
@@ -195,8 +226,24 @@ class OomRecovery:
 
     def close(self) -> None:
         if self._marker.cause != CAUSE_ALLOCATION_FAILED:
-            with contextlib.suppress(OSError):
-                self._marker_path.unlink()
+            self._marker = _Marker(
+                resident_bytes=self._marker.resident_bytes, data_bytes=self._marker.data_bytes
+            )
+            self.write()
+
+    def _refresh(self) -> None:
+        if self._clock() < self._refresh_at_s:
+            return
+        self._refresh_at_s = self._clock() + REFRESH_S
+        marker = self._marker = replace(self._marker, kills=self._kills() or self._marker.kills)
+        with contextlib.suppress(OSError):  # no descriptor is left
+            used = self._usage()
+            resident_bytes, data_bytes = used.resident + used.swapped, used.data + used.swapped
+            growths = (resident_bytes - marker.resident_bytes, data_bytes - marker.data_bytes)
+            # A start may have yet to load what the last process had.
+            has_shrunk = min(growths) <= -USAGE_STEP_BYTES and not self.is_starting
+            if has_shrunk or max(growths) >= USAGE_STEP_BYTES:
+                self._marker = replace(marker, resident_bytes=resident_bytes, data_bytes=data_bytes)
 
     def _check_start(self) -> None:
         if self.is_starting and self._is_viable and self._has_replayed():
@@ -212,18 +259,20 @@ class OomRecovery:
     def _read(self) -> _Marker:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stored = json.loads(self._marker_path.read_bytes())
-            kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
-            holders = read_text(str(stored["holders"]), stored.get("subjects"))
+            kills = stored["kills"] if isinstance(stored["kills"], dict) else {}  # release 1.2 had one number
+            numbers = ("crashes", "ends", "start_bytes", "failed_starts", "resident_bytes", "data_bytes")
             return _Marker(
-                str(stored["boot"]),
-                kills,
-                str(stored["cause"]),
-                holders,
-                ends,
-                int(stored.get("start_bytes", 0)),
-                max(int(stored.get("failed_starts", 0)), 0),
+                kills={key: int(count) for key, count in kills.items()},
+                cause=str(stored["cause"]),
+                holders=read_text(str(stored["holders"]), stored.get("subjects")),
+                **{name: max(int(stored.get(name, 0)), 0) for name in numbers},
             )
         return _Marker()
+
+
+def _was_killed(before: Mapping[str, int], now: Mapping[str, int]) -> bool | None:
+    """By the nearest count of `oom_kills` that both processes have seen. None: there is none, as after a reboot."""
+    return next((count > before[key] for key, count in now.items() if key in before), None)
 
 
 def watch_replay(groups: Mapping[int, Group]) -> Callable[[], bool]:

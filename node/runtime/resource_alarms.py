@@ -22,7 +22,9 @@ from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
 from node.system import swap
-from node.system.memory import HeapKeeper, MemoryAlarm, MemoryLimit
+from node.system.allocators import HeapKeeper
+from node.system.memory import MemoryLimit
+from node.system.memory_alarm import MemoryAlarm
 
 POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
@@ -64,7 +66,7 @@ class ResourceAlarms:
         self._environment = store.environment
         self._writer = writer
         self._memory_limit = memory_limit
-        self._memory_alarm = MemoryAlarm(memory_limit.size_bytes)
+        self._memory_alarm = MemoryAlarm(memory_limit.size_bytes, charged=memory_limit.read_charged)
         self._driver: Driver | None = None  # while it runs
         self._measured_ms = 0
         # Measuring fills the reserve up, and that waits for a disk that stalls.

@@ -21,9 +21,9 @@ from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import DataDirectory, claim, open_claimed
 from node.storage.site_record import finish_leaving
 from node.system import logs
+from node.system.allocators import set_stack_size, tune_malloc
 from node.system.file_descriptors import raise_limit
 from node.system.log_buffer import LogBuffer, install_log_buffer
-from node.system.memory import set_stack_size, tune_malloc
 
 if TYPE_CHECKING:
     from node.auth.oauth.tokens import TokenVerifier

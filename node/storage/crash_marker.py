@@ -77,6 +77,11 @@ def has_crashed(path: Path) -> bool:
     return bool(_crashes_in_store(_read_marker(path)))
 
 
+def count_crashes(path: Path) -> int:
+    """How many processes have crashed since the last clean close, in whatever code."""
+    return _read_marker(path).count("Fatal Python error: ")
+
+
 def _read_marker(path: Path) -> str:
     return (path / CRASH_FILE).read_text(errors="replace") if (path / CRASH_FILE).exists() else ""
 

@@ -1,4 +1,4 @@
-"""Reads the gauges that a node polls in /proc."""
+"""Reads the gauges that a node polls in /proc and /sys."""
 
 import os
 
@@ -12,3 +12,10 @@ def read_fields(path: str) -> list[bytes]:
         return os.read(fd, LINE_BYTES_MAX).split()
     finally:
         os.close(fd)
+
+
+def read_numbers(path: str) -> dict[str, int]:
+    """The numbers of a file with lines such as `anon 4096` or `VmData: 4 kB`, in the file's own units."""
+    with open(path, "rb", buffering=0) as file:
+        rows = [line.split() for line in file.read().decode(errors="replace").splitlines()]
+    return {row[0].rstrip(":"): int(row[1]) for row in rows if len(row) > 1 and row[1].isdecimal()}

@@ -14,7 +14,8 @@ from node.management.view.node import NodeView
 from node.net import acceptor
 from node.net.tls import ca
 from node.net.tls.contexts import TlsContexts
-from node.system.memory import MemoryAlarm, Reusable, Usage, usage
+from node.system.memory import Reusable, Usage, usage
+from node.system.memory_alarm import MemoryAlarm
 from tests.links.pair import Network
 from tests.management.advice import advice_of
 from tests.net.loops import run

@@ -2,14 +2,17 @@
 
 import errno
 import json
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from node.management.finding import Text, mention
-from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
+from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, REFRESH_S, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
-from node.system.memory import CLEAR_SHARE, is_out_of_memory
+from node.storage.crash_marker import CRASH_FILE
+from node.system.memory import Usage
+from node.system.memory_alarm import CLEAR_SHARE, is_out_of_memory
 from tests.management.advice import advice_of
 from tests.node.parts import memory_guard_of
 from tests.session.delivery.stream_clients import offsets, reader, writer
@@ -20,7 +23,8 @@ class Machine:
     """Processes follow each other on one data directory."""
 
     def __init__(self, directory: Path) -> None:
-        self.directory, self.boot, self.kills, self.now_s = directory, "first", 0, 0.0
+        self.directory, self.kills, self.now_s = directory, {"container": 0, "machine": 0}, 0.0
+        self.usage = Usage(60 << 20, 90 << 20, 0)
         self.usable_bytes, self.has_replayed = 200 << 20, True
         self.start()
 
@@ -28,7 +32,8 @@ class Machine:
         self.broker = Loopback()
         self.process = OomRecovery(
             self.directory,
-            kills=lambda: (self.boot, self.kills),
+            kills=lambda: dict(self.kills),
+            usage=lambda: self.usage,
             usable_bytes=lambda: self.usable_bytes,
             clock=lambda: self.now_s,
         )
@@ -43,6 +48,16 @@ class Machine:
     def fail(self) -> None:
         self.process.fail(lambda: Text("the links"))
         self.process.close()
+        self.start()
+
+    def kill_for_memory(self) -> None:
+        self.kills = {key: count + 1 for key, count in self.kills.items()}
+        self.start()
+
+    def crash(self) -> None:
+        (self.directory / "store").mkdir(exist_ok=True)
+        with (self.directory / "store" / CRASH_FILE).open("a") as file:
+            file.write("Fatal Python error: Aborted\n")
         self.start()
 
     def alarm(self) -> str | None:
@@ -91,35 +106,79 @@ def test_hold_doubles_with_each_relapse_until_the_node_has_been_stable(machine: 
     assert machine.alarm() is None
 
 
-def test_kill_during_the_memory_alarm_counts(machine: Machine) -> None:
+@pytest.mark.parametrize("end", [Machine.kill_for_memory, Machine.crash])
+def test_end_during_the_memory_alarm_counts(machine: Machine, end: Callable[[Machine], None]) -> None:
     machine.wait(1, "the bindings")
-    machine.start()
+    end(machine)
     assert (
         "during a memory alarm, probably killed for its memory; most was held by the bindings"
         in machine.alarm()
     )
 
 
+def test_kill_by_a_person_does_not_count_even_during_the_memory_alarm(machine: Machine) -> None:
+    machine.wait(1, "the bindings")
+    machine.start()
+    assert machine.alarm() is None
+
+
+def test_end_during_the_memory_alarm_counts_where_the_kernel_counts_no_kills(machine: Machine) -> None:
+    machine.kills = {}
+    machine.start()
+    machine.wait(1, "the bindings")
+    machine.start()
+    assert "during a memory alarm" in machine.alarm()
+
+
 @pytest.mark.parametrize(
-    ("boot", "kills", "counts"), [("first", 1, True), ("first", 0, False), ("second", 1, False)]
+    ("kills", "counts"),
+    [
+        ({"container": 1, "machine": 1}, True),
+        ({"container": 0, "machine": 1}, False),
+        ({"new container": 0, "machine": 1}, True),
+        ({"new container": 0, "machine": 0}, False),
+        ({"new container": 1, "rebooted machine": 1}, False),
+    ],
 )
-def test_other_kill_counts_if_the_kernel_has_killed_for_memory(
-    machine: Machine, boot: str, kills: int, counts: bool
+def test_other_kill_counts_if_the_nearest_cgroup_has_had_one_for_memory(
+    machine: Machine, kills: dict[str, int], counts: bool
 ) -> None:
     machine.wait(1, "an alarm that has ended")
     machine.wait(1)
-    machine.boot, machine.kills = boot, kills
+    machine.kills = kills
     machine.start()
     assert (machine.alarm() is not None) == counts
+
+
+def test_kill_that_the_process_has_survived_does_not_count(machine: Machine) -> None:
+    machine.kills = {"container": 1, "machine": 1}
+    machine.wait(REFRESH_S)
+    machine.start()
+    assert machine.alarm() is None
 
 
 def test_clean_stop_ends_the_hold(machine: Machine) -> None:
     machine.fail()
     machine.wait(1, "the queues")
     machine.process.close()
-    machine.kills += 1
-    machine.start()
+    machine.kill_for_memory()
     assert machine.alarm() is None
+
+
+def test_memory_of_the_last_process_outlasts_a_clean_stop_and_a_start_that_is_cut_short(
+    machine: Machine,
+) -> None:
+    machine.usage = Usage(100 << 20, 130 << 20, 0, swapped=200 << 20)
+    machine.wait(REFRESH_S)
+    machine.process.close()
+    machine.usage, machine.has_replayed = Usage(60 << 20, 90 << 20, 0), False
+    machine.start()
+    machine.start()
+    assert machine.process.last_usage == Usage(300 << 20, 330 << 20, 0)
+    machine.has_replayed = True
+    machine.wait(REFRESH_S)
+    machine.start()
+    assert machine.process.last_usage == machine.usage
 
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"kills": null}', "\xff"])
@@ -153,8 +212,7 @@ def test_start_that_has_run_out_swaps_earlier_and_then_waits_until_the_limit_ris
     machine: Machine, is_killed: bool
 ) -> None:
     def run_out() -> None:
-        machine.kills += is_killed
-        (machine.start if is_killed else machine.fail)()
+        (machine.kill_for_memory if is_killed else machine.fail)()
 
     machine.has_replayed = False
     machine.start()
@@ -172,10 +230,17 @@ def test_start_that_has_run_out_swaps_earlier_and_then_waits_until_the_limit_ris
     assert machine.process.reason_to_wait() is None
 
 
-def test_start_that_ends_without_a_cause_swaps_earlier_but_never_waits(machine: Machine) -> None:
+def test_start_that_a_person_kills_changes_nothing(machine: Machine) -> None:
     machine.has_replayed = False
     for _ in range(4):
         machine.start()
+    assert (machine.process.has_start_failed, machine.process.swap_share) == (False, CLEAR_SHARE)
+
+
+def test_start_that_crashes_swaps_earlier_but_never_waits(machine: Machine) -> None:
+    machine.has_replayed = False
+    for _ in range(4):
+        machine.crash()
     assert (machine.process.reason_to_wait(), machine.process.swap_share) == (None, CLEAR_SHARE / 2)
 
 

@@ -5,7 +5,8 @@ import subprocess
 import sys
 from dataclasses import dataclass, field
 
-from node.system.memory import RECLAIM_INTERVAL_S, MemoryAlarm, Reusable, Usage
+from node.system.memory import Reusable, Usage
+from node.system.memory_alarm import RECLAIM_INTERVAL_S, MemoryAlarm
 
 MIB = 1 << 20
 
@@ -109,7 +110,8 @@ def test_alarm_of_a_real_process_comes_before_its_limit_and_ends_with_scattered_
     """Each arena of Python keeps a few objects, so the kernel gets nothing back."""
     program = """
 import itertools, resource
-from node.system.memory import MemoryAlarm, usable_bytes
+from node.system.memory import usable_bytes
+from node.system.memory_alarm import MemoryAlarm
 resource.setrlimit(resource.RLIMIT_DATA, (64 << 20, 64 << 20))
 assert usable_bytes() == 64 << 20
 alarm, kept = MemoryAlarm(usable_bytes(), clock=itertools.count(0, 10).__next__), []

@@ -6,16 +6,14 @@ import resource
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
 
 from cluster.replication.envelope import Health
 from node import RABBITMQ_VERSION, __version__
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN
 from node.management.view.node import NodeView
 from node.session.clients.client import Row
+from node.system.memory import usage
 from node.system.procfs import read_fields
-
-_PAGE_BYTES: Final = os.sysconf("SC_PAGE_SIZE")
 
 
 @dataclass(slots=True)
@@ -46,7 +44,7 @@ class ProcessStats:
             "sockets_total": self.sockets_max,
             "sockets_used": clients.connection_count,
             "mem_limit": self.memory_bytes_max,
-            "mem_used": resident_bytes(),
+            "mem_used": usage().resident,
             "mem_alarm": clients.waiting_count > 0 or Health.LOW_ON_MEMORY in shortage,
             "disk_free_limit": self.disk_bytes_min,
             "disk_free": disk_free_bytes,
@@ -75,10 +73,6 @@ class ProcessStats:
 def threads_max(limit: int) -> int:
     """The user's thread limit, or the kernel's if that is unlimited."""
     return limit if limit != resource.RLIM_INFINITY else int(read_fields("/proc/sys/kernel/threads-max")[0])
-
-
-def resident_bytes() -> int:
-    return int(read_fields("/proc/self/statm")[1]) * _PAGE_BYTES
 
 
 def unreachable_node_row(name: str) -> Row:

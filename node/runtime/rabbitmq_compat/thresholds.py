@@ -11,7 +11,8 @@ from node.config.settings import ConfigError
 from node.runtime.processes.shares import MEMORY_BYTES_MIN
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, parse_size
 from node.runtime.rabbitmq_compat.keys import Keys
-from node.system.memory import ALARM_SHARE, usable_bytes
+from node.system.memory import usable_bytes
+from node.system.memory_alarm import ALARM_SHARE
 
 _MEMORY_WATERMARK_KEY: Final = "vm_memory_high_watermark"
 _DISK_LIMIT_KEY: Final = "disk_free_limit"

@@ -5,7 +5,8 @@ import pytest
 from node.config.settings import Config
 from node.runtime.processes.shares import check_shares
 from node.runtime.rabbitmq_compat import thresholds
-from node.system.memory import MemoryAlarm, Reusable, Usage
+from node.system.memory import Reusable, Usage
+from node.system.memory_alarm import MemoryAlarm
 from tests.runtime.rabbitmq_compat.conftest import Container
 
 ABSOLUTE = "vm_memory_high_watermark.absolute"

@@ -13,7 +13,8 @@ from node.management.memory_holders import MemoryStatus, begin_survey, summarize
 from node.management.view.node import NodeView
 from node.runtime.resource_alarms import POLL_MS
 from node.sizes import Holder, Sizes
-from node.system.memory import MemoryAlarm, Reusable, Usage
+from node.system.memory import Reusable, Usage
+from node.system.memory_alarm import MemoryAlarm
 from tests.node.parts import set_shortage
 from tests.sim.checks.history import Violation
 from tests.sim.world import SimNode

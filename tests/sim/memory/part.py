@@ -25,7 +25,7 @@ from node.session.flow_control import backpressure, memory_guard, output_budget
 from node.session.forwarding import dead_letter_routing, dead_letter_windows, dead_lettering
 from node.session.publishing import fanout_window, route_cache, topic_routes
 from node.session.tracing import tracer
-from node.system import memory
+from node.system import memory_alarm
 from tests.sim.clients.actors import Actor, QueueCreator
 from tests.sim.memory.gauges import Gauges
 from tests.sim.memory.greeds import GREEDS, PREFIX, Client
@@ -40,7 +40,7 @@ LIMIT_BYTES = 2 << 20
 SCALE = (512 << 20) // LIMIT_BYTES
 """The smallest node that the manual advises is so many times as large."""
 SCALED = (
-    (memory, "RESERVE_BYTES_MIN"),
+    (memory_alarm, "RESERVE_BYTES_MIN"),
     (log, "TAIL_BYTES_MAX"),
     (compactor, "CHECKPOINT_BYTES"),
     (compactor, "CHECKPOINT_ENTRIES"),

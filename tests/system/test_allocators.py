@@ -1,56 +1,21 @@
-"""A node in a container has the container's memory, not the machine's."""
+"""The garbage collector pauses briefly, and malloc gives back what is free."""
 
 import ctypes
-import itertools
-import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
-from node.system.memory import (
+from node.system.allocators import (
     KEPT_MS,
     KEPT_ROOM_BYTES_MIN,
     TRIM_POLLS_MAX,
     CycleCollector,
     HeapKeeper,
     HeapTrimmer,
-    MemoryLimit,
-    usable_bytes,
 )
 
 MIB = 1 << 20
-MACHINE = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-
-
-@pytest.mark.parametrize(
-    ("group", "files", "expected"),
-    [
-        ("0::/", {"memory.max": "max"}, MACHINE),
-        ("0::/", {"memory.max": f"{64 * MIB}"}, 64 * MIB),
-        ("0::/pod/box", {"pod/memory.max": f"{64 * MIB}", "pod/box/memory.max": "max"}, 64 * MIB),
-        ("0::/pod/box", {"pod/memory.max": f"{64 * MIB}", "pod/box/memory.max": f"{32 * MIB}"}, 32 * MIB),
-        ("9:cpu:/\n8:memory,hugetlb:/box", {"memory/box/memory.limit_in_bytes": f"{64 * MIB}"}, 64 * MIB),
-        ("8:memory:/docker/box\n0::/", {"memory/memory.limit_in_bytes": f"{64 * MIB}"}, 64 * MIB),
-        ("8:memory:/", {"memory/memory.limit_in_bytes": "9223372036854771712"}, MACHINE),
-    ],
-)
-def test_usable_memory_is_the_least_of_all_limits(
-    tmp_path: Path, group: str, files: dict[str, str], expected: int
-) -> None:
-    """Version 2 and 1 of control groups, nested, seen from the machine and from a container."""
-    (tmp_path / "proc/self").mkdir(parents=True)
-    (tmp_path / "proc/self/cgroup").write_text(f"{group}\n")
-    for name, value in files.items():
-        file = tmp_path / "sys/fs/cgroup" / name
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(f"{value}\n")
-    assert usable_bytes(tmp_path) == expected
-
-
-def test_usable_memory_is_the_machines_when_there_are_no_control_groups(tmp_path: Path) -> None:
-    assert usable_bytes(tmp_path) == MACHINE
 
 
 def test_heap_is_trimmed_when_large_messages_are_gone() -> None:
@@ -92,7 +57,8 @@ def test_heap_is_kept_only_while_memory_is_ample(rlimit_bytes: int, expected: li
 
 
 REUSE = """
-from node.system.memory import keep_heap, tune_malloc, usage
+from node.system.allocators import keep_heap, tune_malloc
+from node.system.memory import usage
 
 tune_malloc()
 before = usage().resident
@@ -115,7 +81,7 @@ def test_kept_blocks_stay_resident_until_keeping_ends() -> None:
 KEPT = """
 import ctypes, threading
 from node.broker.metadata.accounts.passwords import hash_password
-from node.system.memory import tune_malloc
+from node.system.allocators import tune_malloc
 
 class Mallinfo(ctypes.Structure):  # struct mallinfo2 of malloc.h
     _fields_ = [(name, ctypes.c_size_t) for name in "arena ordblks smblks hblks hblkhd usm fsm uord ford keep".split()]
@@ -141,7 +107,8 @@ def test_password_checks_leave_no_memory_behind() -> None:
 
 HOLES = """
 import resource
-from node.system.memory import tune_malloc, usage
+from node.system.allocators import tune_malloc
+from node.system.memory import usage
 
 resource.setrlimit(resource.RLIMIT_DATA, (320 << 20, 320 << 20))
 tune_malloc()
@@ -161,7 +128,8 @@ def test_messages_leave_no_holes_that_count_against_a_small_data_limit() -> None
 
 THREAD_PEAK = """
 import threading
-from node.system.memory import trim, tune_malloc, usage
+from node.system.allocators import tune_malloc
+from node.system.memory import trim, usage
 
 tune_malloc()
 before = usage().resident
@@ -218,7 +186,8 @@ def test_full_collection_follows_growth_unless_the_heap_is_large(monkeypatch: py
 
 THREAD = """
 import json, threading
-from node.system.memory import set_stack_size, usage
+from node.system.allocators import set_stack_size
+from node.system.memory import usage
 
 def recurse():
     print(usage().data - before)
@@ -237,24 +206,3 @@ def test_thread_takes_little_of_the_data_limit_and_reaches_the_recursion_limit()
     output = subprocess.run([sys.executable, "-c", THREAD], capture_output=True, text=True, check=True).stdout
     taken_bytes, outcome = output.split()
     assert (int(taken_bytes) < 4 << 20, outcome) == (True, "survived")
-
-
-@pytest.mark.parametrize(
-    ("configured_mib", "processes", "sizes_mib"), [(0, 1, [256, 32]), (0, 2, [128, 16]), (100, 1, [100, 32])]
-)
-def test_limit_follows_a_container_that_is_resized(
-    tmp_path: Path, configured_mib: int, processes: int, sizes_mib: list[int]
-) -> None:
-    file = tmp_path / "sys/fs/cgroup/memory.max"
-    for path, text in {tmp_path / "proc/self/cgroup": "0::/", file: str(64 * MIB)}.items():
-        path.parent.mkdir(parents=True)
-        path.write_text(text)
-    clock, followed = itertools.count().__next__, list[int]()
-    limit = MemoryLimit(configured_mib * MIB, processes=processes, root=tmp_path, clock=clock)
-    limit.followers.append(followed.append)
-    for mib in (64, 256, 32):
-        file.write_text(str(mib * MIB))
-        limit.poll()
-    file.unlink()  # a limit that cannot be read has not gone
-    limit.poll()
-    assert followed == [mib * MIB for mib in sizes_mib]
