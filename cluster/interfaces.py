@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Protocol
 
-from cluster.packed_rows import NO_ROWS, PackedRows
+from cluster.packed_rows import NO_ROWS, NOT_STAGED, PackedRows
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
 MARK_MAX = (1 << 63) - 1
@@ -81,6 +81,8 @@ class GroupWrite:
     Args:
         install: replace the whole checkpoint by `install_rows`, and set the snapshot. The log begins after it.
             At index 0 it deletes the replica: no row stays, in the log or beside it.
+        install_staged: in the place of `install_rows`: the indexes of staged blocks (packed_rows.py), which have the
+            rows in key order. The install uses them up.
         install_applied: with `install`: log rows up to this index stay, because they are committed and may have live
             messages. Later log rows are deleted.
         truncate_from: delete every log row at or above this index.
@@ -95,6 +97,7 @@ class GroupWrite:
             more.
         trims: indexes at or below compact_to whose rows may go. Ascending.
         live_rows: committed entries that this node lacks, or whose rows are damaged. They are kept beside the log.
+            So are staged blocks, which go by `trims` if nothing installs them.
         replaced: indexes of those `live_rows` that take the place of compacted rows of the log, which go.
         is_retained: a hint that changes nothing: `entries` will probably stay for long.
     """
@@ -114,6 +117,7 @@ class GroupWrite:
     live_rows: list[Entry] = field(default_factory=list)
     replaced: tuple[int, ...] = ()
     is_retained: bool = False
+    install_staged: range = NOT_STAGED
 
 
 NO_LATE_TURNS: Mapping[int, int] = MappingProxyType({})

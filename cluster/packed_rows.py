@@ -1,7 +1,10 @@
-"""The rows of a checkpoint in a few large blocks: the form in which a snapshot waits in memory for its install.
+"""The rows of a checkpoint in a few large blocks: the form in which a snapshot waits for its install.
 
 As objects, rows take about twice their bytes, and Python keeps most of that memory after they are freed. A block has
 each key and each value behind its length, as a record of the WAL has them, so the WAL writes the blocks as they are.
+
+The blocks of a large snapshot are *staged*: each is stored beside the group's log, as the data of an entry whose index
+no log reaches. They are no part of the replica until one write installs them all.
 """
 
 import struct
@@ -9,6 +12,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+STAGED_INDEX_MIN: Final = 1 << 61
+NOT_STAGED: Final = range(0)
 _LENGTH: Final = struct.Struct(">I")
 
 
@@ -39,14 +44,18 @@ class PackedRows:
         return self.count
 
     def __iter__(self) -> Iterator[tuple[bytes, bytes]]:
-        unpack, size = _LENGTH.unpack_from, _LENGTH.size
         for block in self.blocks:
-            at, block_end = 0, len(block)
-            while at < block_end:
-                key_end = at + size + unpack(block, at)[0]
-                end = key_end + size + unpack(block, key_end)[0]
-                yield block[at + size : key_end], block[key_end + size : end]
-                at = end
+            yield from unpack_rows(block)
+
+
+def unpack_rows(block: bytes) -> Iterator[tuple[bytes, bytes]]:
+    unpack, size = _LENGTH.unpack_from, _LENGTH.size
+    at, block_end = 0, len(block)
+    while at < block_end:
+        key_end = at + size + unpack(block, at)[0]
+        end = key_end + size + unpack(block, key_end)[0]
+        yield block[at + size : key_end], block[key_end + size : end]
+        at = end
 
 
 NO_ROWS: Final = PackedRows()

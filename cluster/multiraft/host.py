@@ -190,10 +190,22 @@ class Host:
             groups, self.peers, store, clock, messenger=messenger, write=self.open.write, lock=lock
         )
         self.senders = SnapshotSenders(
-            groups, store, clock, entry=self.repair.entry, bytes_per_s_max=rate, messenger=messenger
+            groups,
+            store,
+            clock,
+            entry=self.repair.entry,
+            write=self.open.write,
+            bytes_per_s_max=rate,
+            messenger=messenger,
         )
         self.receivers = SnapshotReceivers(
-            groups, store, clock, write=self.open.write, bytes_per_s_max=rate, messenger=messenger
+            groups,
+            store,
+            clock,
+            write=self.open.write,
+            delete_replica=self._delete_replica,
+            bytes_per_s_max=rate,
+            messenger=messenger,
         )
         self.store_repair = StoreRepair(groups, self.peers, store, lock)
 

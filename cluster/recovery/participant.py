@@ -10,6 +10,7 @@ from cluster.raft.damaged_entries import intact_entries
 from cluster.recovery.plan import GroupRestart
 from cluster.recovery.survey import Loss, ReplicaReport, describe
 from cluster.replication import version
+from cluster.replication.checkpoint import SnapshotRows
 from cluster.replication.group import Group
 from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.outages import OUTAGE_LAYOUT
@@ -106,7 +107,7 @@ def _force_restart(
         has_changed = raft.last_index > restart.end[1] or group.is_applying
     else:
         has_changed = (raft.log.last_term, raft.last_index) != restart.end
-    if has_changed or raft.term >= restart.term or group.installing or raft.log.pending_snapshot is not None:
+    if has_changed or raft.term >= restart.term or group.has_snapshot_pending:
         return
     losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
     flags = (_EMPTIED_FLAG if Loss.ALL in losses else 0) | (DATA_LOSS_FLAG if losses else 0)
@@ -147,7 +148,7 @@ def _pass_damage(
         restart.end[1] + 1, restart.term, group.last_ts, raft.applied_configuration, group.version
     )
     forced.replace_log(raft, meta)
-    group.staged = group.compactor.take_all_rows()
+    group.snapshot_rows = SnapshotRows(group.compactor.take_all_rows())
     entries: list[tuple[int, bytes]] = []
     if newest > group.version:
         entries.append((EntryKind.VERSION, version.encode(newest)))

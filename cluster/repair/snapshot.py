@@ -6,20 +6,19 @@
 3. The sender sends the rows of the state. When all parts are there, the member hands the position to Raft.
 
 The sender reads each row when it sends it, so the checkpoint must not change meanwhile. If it has to, the sender first
-reads the rest ahead. It leaves out entries whose messages have gone since the checkpoint. Nobody reads these at the
-member: committed entries have removed their messages, and the member applies those before it serves a client or leads.
+stages the rest in its store. It leaves out entries whose messages have gone since the checkpoint. Nobody reads these at
+the member: committed entries have removed their messages, and it applies those before it serves a client or leads.
 
 snapshot_senders.py and snapshot_receivers.py run the transfers of a node.
 """
 
-from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import islice, pairwise
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, ReadPending, RepairPending
-from cluster.packed_rows import PackedRows
+from cluster.replication.checkpoint import SnapshotRows
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
 from cluster.types import GUARANTEED_INFLIGHT_BYTES, Entry, SnapshotMeta
@@ -31,6 +30,7 @@ PART_BYTES_MAX = 128 * 1024
 PARTS_IN_FLIGHT_MAX = 2
 READ_ROWS_MAX = 2_048
 """Rows of the checkpoint that a sender reads for one part, or ahead in one turn."""
+READ_AHEAD_BYTES_MAX = 512 * 1024
 PART_INDEXES_MAX = 1024
 """Rows that are looked at for one part. Millions of dead ones may wait for their trims."""
 
@@ -42,7 +42,22 @@ def rate_limit(bytes_per_s_max: int) -> TokenBucket:
 
 def part_bytes(part: SnapshotPart) -> int:
     entries = sum([len(entry.data) for entry in part.entries])
-    return entries + sum([len(key) + len(value) for key, value in part.rows])
+    return entries + _row_bytes(part.rows)
+
+
+def _row_bytes(rows: Iterable[tuple[bytes, bytes]]) -> int:
+    return sum([len(key) + len(value) for key, value in rows])
+
+
+def _take_rows(rows: Iterable[tuple[bytes, bytes]], bytes_max: int) -> list[tuple[bytes, bytes]]:
+    """The last one may exceed `bytes_max`."""
+    taken = []
+    for key, value in islice(rows, READ_ROWS_MAX):
+        taken.append((key, value))
+        bytes_max -= len(key) + len(value)
+        if bytes_max <= 0:
+            break
+    return taken
 
 
 @dataclass(slots=True)
@@ -62,8 +77,10 @@ class SnapshotSender:
     awaits_repair: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
     is_reading_ahead: bool = False  # its pin waits to go until all rows are read
-    _unread_rows: Iterator[tuple[bytes, bytes]] | None = None
-    _rows_read_ahead: deque[tuple[bytes, bytes]] = field(default_factory=deque)
+    rows_ahead: SnapshotRows | None = None  # those that it has taken from the checkpoint for that
+    staged_at_mark: int = -1  # the store's, when the last block of them was written
+    _unread_rows: Iterator[tuple[bytes, bytes]] | None = None  # of the checkpoint
+    _unsent_rows_ahead: Iterator[tuple[bytes, bytes]] | None = None
     _parts: Iterator[SnapshotPart | None] | None = None
     _in_flight_max: int = PARTS_IN_FLIGHT_MAX  # nothing follows a large part until it has arrived
 
@@ -74,24 +91,17 @@ class SnapshotSender:
             self._parts = self._make_parts(indexes, entry)
             self._unread_rows = iter(store.rows(self.group))
 
-    def read_ahead(self) -> None:
-        """Take some rows into memory. Call this in each turn while it `is_reading_ahead`."""
-        self._rows_read_ahead += (rows := list(islice(self._unread_rows or (), READ_ROWS_MAX)))
-        self.is_reading_ahead = len(rows) == READ_ROWS_MAX
-        if not self.is_reading_ahead:
-            self._unread_rows = None
-
-    def _next_row(self) -> tuple[bytes, bytes] | None:
-        if self._rows_read_ahead:
-            return self._rows_read_ahead.popleft()
-        if (row := next(self._unread_rows or iter(()), None)) is None:
-            self._unread_rows = None
-        return row
+    def read_ahead(self, store: LogStore, ahead: SnapshotRows) -> None:
+        """Add a block of rows to `ahead`, while it `is_reading_ahead`. The store must have those that are staged."""
+        if rows := _take_rows(self._unread_rows or (), READ_AHEAD_BYTES_MAX):
+            ahead.add(rows)
+        else:
+            self.is_reading_ahead, self._unread_rows = False, None
+            self._unsent_rows_ahead = ahead.read(store, self.group)
 
     def close(self) -> None:
         """Free the rows and entries now. The generator refers to this sender, so they would wait for a full GC."""
-        self._parts = self._unread_rows = None
-        self._rows_read_ahead.clear()
+        self._parts = self._unread_rows = self._unsent_rows_ahead = self.rows_ahead = None
 
     @property
     def has_begun(self) -> bool:
@@ -134,13 +144,15 @@ class SnapshotSender:
             if size >= PART_BYTES_MAX or count % PART_INDEXES_MAX == 0:
                 yield self._build_part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []
-        rows: list[tuple[bytes, bytes]] = []
-        for key, value in iter(self._next_row, None):
-            rows.append((key, value))
-            size += len(key) + len(value)
-            if size >= PART_BYTES_MAX or len(rows) >= READ_ROWS_MAX:
-                yield self._build_part(number, tuple(entries), tuple(rows), last=False)
-                number, size, entries, rows = number + 1, 0, [], []
+        while True:
+            while self.is_reading_ahead:
+                yield None
+            rows = _take_rows(self._unsent_rows_ahead or self._unread_rows or (), PART_BYTES_MAX - size)
+            if len(rows) < READ_ROWS_MAX and size + _row_bytes(rows) < PART_BYTES_MAX:
+                break
+            yield self._build_part(number, tuple(entries), tuple(rows), last=False)
+            number, size, entries = number + 1, 0, []
+        self._unread_rows = None
         yield self._build_part(number, tuple(entries), tuple(rows), last=True)
 
     def _read(self, read: Callable[[int, int], Entry], index: int) -> Generator[None, None, Entry | None]:
@@ -174,14 +186,10 @@ class SnapshotReceiver:
     is_follow_up: bool = False  # this node stands where its last snapshot has left it
     moved_at_ms: int = 0
     parts: int = 0
-    row_bytes: int = 0
     complete: bool = False
     entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
-    _rows_by_part: list[PackedRows] = field(default_factory=list)
-
-    @property
-    def rows(self) -> PackedRows:
-        return PackedRows.chain(self._rows_by_part)
+    rows: SnapshotRows = field(default_factory=SnapshotRows)
+    _last_key: bytes = b""
 
     def accept(self, group: int) -> SnapshotAccept:
         return SnapshotAccept(group, self.term, self.meta.index, self.start_after)
@@ -195,13 +203,13 @@ class SnapshotReceiver:
         return own == (sender, part.term, part.index, part.transfer)
 
     def add(self, part: SnapshotPart) -> bool:
-        """Take the next part; False if it is not the next one."""
-        if self.complete or part.number != self.parts:
+        """Take the next part; False if it is not the next one, or if its rows are out of order."""
+        keys = [self._last_key, *[key for key, _ in part.rows]]
+        if self.complete or part.number != self.parts or any(a >= b for a, b in pairwise(keys)):
             return False
         self.parts += 1
-        if part.rows:
-            self._rows_by_part.append(rows := PackedRows.of(part.rows))
-            self.row_bytes += rows.size_bytes
+        self._last_key = keys[-1]
+        self.rows.add(part.rows)
         self.entries.extend(part.entries)
         self.complete = part.last
         return True

@@ -4,8 +4,13 @@ A sender has only a few parts in flight, so a receiver slows it down by deferrin
 durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
 A follow-up snapshot has no rate limit (snapshot_senders.py).
 
-The rows of a state stay in memory until it is installed, so large states take turns: the replies to all but one wait.
-A complete snapshot is loaded in steps, beside the old state. The reply to its last part waits for that.
+The rows of a large state are staged in the store as they come (packed_rows.py). One write installs them, so a crash
+leaves the old replica or the new one. Complete snapshots are loaded in steps, one after the other, and the reply to the
+last part waits for that.
+
+A snapshot is loaded before it is installed, beside the old state. But two large states of a shard may not fit, so there
+the install comes first, and the old state is freed. If that load fails, the replica is deleted, and recovers. The
+metadata always keeps its old state meanwhile, because logins and routes need it.
 """
 
 from collections import deque
@@ -17,8 +22,8 @@ from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
-from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS, STALLED_MS_MAX
-from cluster.replication.checkpoint import StagedCheckpoint
+from cluster.repair.snapshot_senders import STALLED_MS_MAX
+from cluster.replication.checkpoint import SnapshotRows, StagedCheckpoint
 from cluster.replication.envelope import (
     PeerProtocolError,
     SnapshotAccept,
@@ -31,12 +36,10 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.steps import Steps
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import Entry
+from cluster.types import METADATA_GROUP, Entry
 
 KEEPALIVE_MS = STALLED_MS_MAX // 5
 """How often a sender that waits for this node gets the accept again, so that it does not give up."""
-SMALL_STATE_BYTES_MAX = 512 << 10
-"""Each transfer may bring so many bytes of rows, whatever the others do."""
 
 
 @dataclass(slots=True)
@@ -52,7 +55,8 @@ class _DeferredReply:
 class _SnapshotLoad:
     answer: _DeferredReply
     loaded: StagedCheckpoint
-    steps: Steps[None]
+    steps: Steps[None] | None = None  # None: it has not begun
+    is_handed_over: bool = False  # to Raft
 
 
 class SnapshotReceivers:
@@ -67,6 +71,7 @@ class SnapshotReceivers:
         bytes_per_s_max: int,
         messenger: Messenger,
         write: Callable[[Group, GroupOutput], None],
+        delete_replica: Callable[[Group], None],
     ) -> None:
         """`write` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self._can_resume = True
@@ -77,11 +82,11 @@ class SnapshotReceivers:
         self.received_bytes = 0  # of all snapshots, since this process began
         self._messenger = messenger
         self._write = write
+        self._delete_replica = delete_replica
         self._receivers: dict[int, SnapshotReceiver] = {}
         # By group: the index of the last snapshot that came whole.
         self._completed_indexes: dict[int, int] = {}
         self._loads: dict[int, _SnapshotLoad] = {}  # by group; the first one is running
-        self._large_state_group: int | None = None  # the one whose turn it is
         # By group: the sender of a snapshot that has failed to load.
         self._malformed_senders: dict[int, int] = {}
         self._answers_awaiting_write: deque[_DeferredReply] = deque()
@@ -118,14 +123,20 @@ class SnapshotReceivers:
         """Free the rows of transfers from an earlier term. The next leader may need no snapshot to replace them."""
         for gid, receiver in list(self._receivers.items()):
             if receiver.term < self._groups[gid].raft.term:
-                del self._receivers[gid]
+                self._abandon(gid)
+
+    def _abandon(self, gid: int) -> None:
+        if (receiver := self._receivers.pop(gid, None)) is not None:
+            self._groups[gid].compactor.trim_staged(receiver.rows.staged)
 
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
         self._report_malformed_snapshot(node, offer.group)
-        if offer.term < group.raft.term or group.installing or offer.group in self._loads:
+        if offer.term < group.raft.term or group.has_snapshot_pending or offer.group in self._loads:
             return
+        self._abandon(offer.group)
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
+        receiver.rows = SnapshotRows(staged=group.compactor.begin_staging())
         receiver.start_after = self._resume_index(group, offer.meta.index)
         receiver.is_follow_up = self._completed_indexes.get(offer.group) == group.applied
         self._receivers[offer.group] = receiver
@@ -151,8 +162,8 @@ class SnapshotReceivers:
         if receiver is None or not receiver.matches(node, part) or not receiver.add(part):
             self._answer(node, reply._replace(ok=False))
             return
-        if self.is_too_large(receiver):
-            del self._receivers[part.group]
+        if self.is_too_large(group, receiver):
+            self._abandon(part.group)
             group.throttle.back_off()
             self._answer(node, reply._replace(ok=False))
             return
@@ -160,15 +171,15 @@ class SnapshotReceivers:
         self.received_bytes += (size_bytes := part_bytes(part))
         if not receiver.is_follow_up:
             self._rate_limit.take(size_bytes, self._clock.now_ms)
-        has_written = self._write_entries(group, receiver)
+        has_written = self._write_entries(group, receiver) | self._stage_rows(group, receiver.rows)
         answer, self.is_busy = _DeferredReply(receiver, reply, None if has_written else 0), True
         if not receiver.complete:
             self._answers_awaiting_write.append(answer)
             return
         del self._receivers[part.group]
         loaded = StagedCheckpoint(receiver.meta, group.machine.blank())
-        self._loads[part.group] = _SnapshotLoad(answer, loaded, loaded.read(receiver.rows))
-        self._load_more()
+        self._loads[part.group] = _SnapshotLoad(answer, loaded)
+        self._load_more(durable_turn=0)
         self._report_malformed_snapshot(node, part.group)
 
     def _report_malformed_snapshot(self, node: int, gid: int) -> None:
@@ -176,23 +187,33 @@ class SnapshotReceivers:
         if self._malformed_senders.pop(gid, None) == node:
             raise PeerProtocolError(f"a snapshot of group {gid} that cannot be restored")
 
-    def is_too_large(self, receiver: SnapshotReceiver) -> bool:
-        """Whether a snapshot brings more than this node can take, because its disk is full."""
-        return (
-            self._store.is_full
-            and sum(len(entry.data) for entry in receiver.entries)
-            > catch_up_throttle.FULL_DISK_SNAPSHOT_BYTES_MAX
-        )
+    def is_too_large(self, group: Group, receiver: SnapshotReceiver) -> bool:
+        """Whether a snapshot brings more than this node has room for. Its rows count unless they replace others."""
+        if not self._lacks_room(group):
+            return False
+        size_bytes = sum(len(entry.data) for entry in receiver.entries)
+        if group.throttle.awaits_room:
+            size_bytes += receiver.rows.size_bytes
+        return size_bytes > catch_up_throttle.FULL_DISK_SNAPSHOT_BYTES_MAX
+
+    def _lacks_room(self, group: Group) -> bool:
+        return self._store.is_full or group.throttle.awaits_room
 
     def _write_entries(self, group: Group, receiver: SnapshotReceiver) -> bool:
         """Returns whether the open turn writes any."""
-        if self._store.is_full and not receiver.complete:
+        if self._lacks_room(group) and not receiver.complete:
             return False
         entries = [entry for entry in receiver.entries if not self._is_stored(group.id, entry)]
         receiver.entries.clear()
         if entries:
             self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=entries)))
         return bool(entries)
+
+    def _stage_rows(self, group: Group, rows: SnapshotRows) -> bool:
+        """Returns whether the open turn writes any."""
+        if blocks := rows.stage():
+            self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=blocks)))
+        return bool(blocks)
 
     def _is_stored(self, gid: int, entry: Entry) -> bool:
         """Whether a transfer that was given up has left this entry beside the log. A second copy would cost space."""
@@ -203,22 +224,64 @@ class SnapshotReceivers:
         except (KeyError, DamagedRow):
             return False
 
-    def _load_more(self) -> None:
+    def _load_more(self, durable_turn: int) -> None:
         gid, load = next(iter(self._loads.items()))
         group, receiver = self._groups[gid], load.answer.receiver
-        group.touch()  # for another turn
-        try:
-            if not group.budget.run(gid, load.steps, group.budget.share_ns // 2):
+        if load.steps is None:
+            if receiver.rows.staged and not self._is_durable(load, durable_turn):
                 return
-        except Exception:  # noqa: BLE001 - malformed rows may raise anything
-            self._malformed_senders[gid] = receiver.sender
-            load.loaded.discard()
-        else:
-            self._completed_indexes[gid] = receiver.meta.index
-            self._answers_awaiting_write.append(load.answer)
-            message = InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta)
-            group.stage(message, receiver.rows, load.loaded)
+            self._begin_load(group, load)
+        if load.steps is not None:
+            if not self._run_load(group, load, load.steps):
+                return
+            if load.is_handed_over:
+                group.finish_install(load.loaded)
+            else:
+                self._hand_over(group, load, load.loaded)
+        elif group.has_snapshot_pending:
+            return
+        self._completed_indexes[gid] = receiver.meta.index
+        self._answers_awaiting_write.append(load.answer)
         del self._loads[gid]
+
+    def _is_durable(self, load: _SnapshotLoad, durable_turn: int) -> bool:
+        """Whether the store has all parts."""
+        parts = [each for each in self._answers_awaiting_write if each.receiver is load.answer.receiver]
+        return all(each.turn is not None and each.turn <= durable_turn for each in (*parts, load.answer))
+
+    def _begin_load(self, group: Group, load: _SnapshotLoad) -> None:
+        """It leaves the load without steps while the install is on its way to the disk, and if Raft has refused it."""
+        rows = load.answer.receiver.rows
+        if group.is_unloaded:
+            load.steps = load.loaded.read(self._store.rows(group.id))
+        elif load.is_handed_over:
+            return
+        elif rows.staged and group.applied and group.id != METADATA_GROUP:
+            self._hand_over(group, load, None)
+        else:
+            load.steps = load.loaded.read(rows.read(self._store, group.id))
+
+    def _hand_over(self, group: Group, load: _SnapshotLoad, loaded: StagedCheckpoint | None) -> None:
+        receiver, load.is_handed_over = load.answer.receiver, True
+        message = InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta)
+        group.stage(message, receiver.rows, loaded)
+
+    def _run_load(self, group: Group, load: _SnapshotLoad, steps: Steps[None]) -> bool:
+        """Returns whether the state is loaded. A load that fails is dropped."""
+        group.touch()  # for another turn
+        if group.is_unloaded:  # as a leader, it would keep the whole shard waiting
+            group.raft.no_campaign_until = max(group.raft.no_campaign_until, group.raft.ticks + 2)
+        try:
+            return group.budget.run(group.id, steps, group.budget.share_ns // 2)
+        except Exception:  # noqa: BLE001 - malformed rows may raise anything
+            receiver = self._loads.pop(group.id).answer.receiver
+            self._malformed_senders[group.id] = receiver.sender
+            load.loaded.discard()
+            if group.is_unloaded:
+                self._delete_replica(group)
+            else:
+                group.compactor.trim_staged(receiver.rows.staged)
+            return False
 
     def send(self, *, open_turn: int, durable_turn: int) -> None:
         """Go on loading, and send the answers that may leave. Call this in each turn while `is_busy`."""
@@ -226,7 +289,7 @@ class SnapshotReceivers:
             if answer.turn is None:
                 answer.turn = open_turn
         if self._loads:
-            self._load_more()
+            self._load_more(durable_turn)
         while self._answers_awaiting_write and (self._answers_awaiting_write[0].turn or 0) <= durable_turn:
             self._throttled_answers.append(self._answers_awaiting_write.popleft())
         now_ms = self._clock.now_ms
@@ -250,16 +313,4 @@ class SnapshotReceivers:
         gid, receiver = answer.message.group, answer.receiver
         if self._receivers.get(gid) is not receiver or not isinstance(answer.message, SnapshotPartReply):
             return False
-        if receiver.row_bytes > SMALL_STATE_BYTES_MAX:
-            if self._large_state_group is None or not self._keeps_turn(self._large_state_group):
-                self._large_state_group = gid
-            if self._large_state_group != gid:
-                return True
         return is_rate_exceeded and not receiver.is_follow_up
-
-    def _keeps_turn(self, gid: int) -> bool:
-        """Whether a large state still arrives, loads or is written. One from a stuck sender holds up no other."""
-        if (receiver := self._receivers.get(gid)) is not None:
-            is_moving = self._clock.now_ms - receiver.moved_at_ms <= NO_PROGRESS_GRACE_MS
-            return is_moving and receiver.row_bytes > SMALL_STATE_BYTES_MAX
-        return gid in self._loads or (gid in self._groups and bool(self._groups[gid].staged))

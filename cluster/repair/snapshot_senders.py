@@ -1,7 +1,7 @@
 """The snapshots that a node sends: to which members, how fast, what they pin, and when it gives up.
 
-A transfer pins the checkpoint that it reads. If that holds up the next checkpoints for too long, it takes the rows
-into memory instead. It also pins the log after the checkpoint, and that pin follows the member until it has caught up.
+A transfer pins the checkpoint that it reads. If that holds up the next checkpoints for too long, it stages the rows
+in the store. It also pins the log after the checkpoint, and that pin follows the member until it has caught up.
 
 The pin of the log goes if the member lacks too much of it, or if the disk is low. The member then needs another
 snapshot, which brings only the live entries after the first one. Such a follow-up stands in for the log, and like the
@@ -12,12 +12,14 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
 from cluster.cluster_time import Clock
-from cluster.interfaces import DamagedRow, LogStore
+from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import damaged_entries
 from cluster.repair.snapshot import SnapshotSender, part_bytes, rate_limit
+from cluster.replication.checkpoint import SnapshotRows
 from cluster.replication.envelope import SnapshotAccept, SnapshotOffer, SnapshotPartReply
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
+from cluster.replication.turn import GroupOutput
 from cluster.types import Entry
 
 SENDERS_MAX = 2
@@ -53,8 +55,9 @@ class SnapshotSenders:
         bytes_per_s_max: int,
         entry: Callable[[int, int], Entry],
         messenger: Messenger,
+        write: Callable[[Group, GroupOutput], None],
     ) -> None:
-        """`entry` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
+        """`entry` and `write` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self._groups = groups
         self._store = store
         self._clock = clock
@@ -62,6 +65,7 @@ class SnapshotSenders:
         self.sent_bytes = 0  # of all snapshots, since this process began
         self._read_entry = entry
         self._messenger = messenger
+        self._write = write
         # While there is one, any turn may have a further part.
         self.transfers: dict[TransferKey, SnapshotSender] = {}
         self._pins: dict[TransferKey, _Pin] = {}
@@ -75,6 +79,9 @@ class SnapshotSenders:
         """A member lags behind the log: offer it the newest checkpoint."""
         key = (group.id, peer)
         if key in self.transfers:
+            return
+        if group.installing:
+            group.raft.report_snapshot(peer, ok=False)
             return
         if group.compactor.is_damaged:  # a pin would hold up its repair
             damaged_entries.on_snapshot_unavailable(group.raft)
@@ -123,8 +130,7 @@ class SnapshotSenders:
     def _send_parts(self, sender: SnapshotSender, *, is_exceeded: bool) -> None:
         now_ms = self._clock.now_ms
         if sender.is_reading_ahead:
-            sender.read_ahead()
-            self._groups[sender.group].touch()
+            self._read_ahead(sender)
         if is_exceeded and not sender.is_follow_up:
             if sender.has_begun and sender.received == sender.sent:
                 sender.moved_at_ms = now_ms  # it waits for this node alone
@@ -137,15 +143,32 @@ class SnapshotSenders:
         if sender.awaits_repair:
             damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
 
+    def _read_ahead(self, sender: SnapshotSender) -> None:
+        """A block waits until the disk has made a write since the last one. A full disk leaves them all in memory."""
+        group = self._groups[sender.group]
+        if sender.rows_ahead is None:
+            sender.rows_ahead = SnapshotRows(staged=group.compactor.begin_staging())
+        if self._store.mark <= sender.staged_at_mark:
+            return
+        sender.moved_at_ms = self._clock.now_ms  # it waits for this node alone
+        sender.read_ahead(self._store, sender.rows_ahead)
+        if sender.is_reading_ahead and not self._store.is_full and (blocks := sender.rows_ahead.stage()):
+            sender.staged_at_mark = self._store.mark
+            self._write(group, GroupOutput(write=GroupWrite(group.id, live_rows=blocks)))
+        else:
+            group.touch()  # for another turn
+        if not sender.is_reading_ahead:
+            group.compactor.unpin_checkpoint((sender.group, sender.peer))
+
     def _on_damaged_checkpoint(self, key: TransferKey) -> None:
         """The member gets another offer after the repair."""
         self._groups[key[0]].compactor.note_damage()
         self._end_transfer(key, ok=False)
 
     def _has_lost_checkpoint(self, sender: SnapshotSender) -> bool:
-        """Whether a snapshot from a later leader has replaced rows that the sender has yet to read."""
+        """Whether a snapshot from a later leader has replaced the live entries, or rows that are yet to be read."""
         group = self._groups[sender.group]
-        return sender.needs_checkpoint and (group.installing or group.compactor.checkpoint is not sender.meta)
+        return group.installing or (sender.needs_checkpoint and group.compactor.checkpoint is not sender.meta)
 
     def _receive_accept(self, node: int, accept: SnapshotAccept) -> None:
         sender = self.transfers.get((accept.group, node))
@@ -175,8 +198,10 @@ class SnapshotSenders:
             self._end_transfer(key, ok=True)
 
     def _end_transfer(self, key: TransferKey, *, ok: bool) -> None:
-        (sender := self.transfers.pop(key)).close()
-        group = self._groups[key[0]]
+        sender, group = self.transfers.pop(key), self._groups[key[0]]
+        if sender.rows_ahead is not None:
+            group.compactor.trim_staged(sender.rows_ahead.staged)
+        sender.close()
         if ok:
             self._pins[key].moved_at_ms = self._clock.now_ms
             group.compactor.unpin_checkpoint(key)
@@ -211,10 +236,7 @@ class SnapshotSenders:
             if is_stalled or raft.term != sender.term or not raft.is_leader:
                 self._end_transfer(key, ok=False)
         for key in list(self._pins):
-            try:
-                self._loosen_pins(key, is_low_on_disk=is_low_on_disk)
-            except DamagedRow:
-                self._on_damaged_checkpoint(key)
+            self._loosen_pins(key, is_low_on_disk=is_low_on_disk)
 
     def _loosen_pins(self, key: TransferKey, *, is_low_on_disk: bool) -> None:
         group, sender, pin = self._groups[key[0]], self.transfers.get(key), self._pins[key]
@@ -233,10 +255,9 @@ class SnapshotSenders:
             or compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX
         )
         if is_overdue and key in compactor.checkpoint_pins:
-            if sender is not None and not self._has_lost_checkpoint(sender):
-                sender.read_ahead()
-                if sender.needs_checkpoint:
-                    return
+            if sender is not None and sender.needs_checkpoint and not self._has_lost_checkpoint(sender):
+                sender.is_reading_ahead = True
+                return
             compactor.unpin_checkpoint(key)
 
     def _follow_member(self, key: TransferKey, pin: _Pin) -> None:

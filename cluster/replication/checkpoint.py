@@ -1,9 +1,11 @@
 """The rows of a group's checkpoint: its pipelines, its state machine, its roster, and the identity of its log."""
 
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
+from cluster.interfaces import GroupWrite, LogStore
+from cluster.packed_rows import NO_ROWS, NOT_STAGED, PackedRows, unpack_rows
 from cluster.replication.checksums import RollingHash
 from cluster.replication.incarnations import Incarnations
 from cluster.replication.origin import Origins
@@ -11,13 +13,15 @@ from cluster.replication.roster_register import RosterRegister
 from cluster.replication.state_machine import Row, StateMachine
 from cluster.replication.steps import Steps
 from cluster.replication.version import FIRST
-from cluster.types import SnapshotMeta
+from cluster.types import Entry, EntryKind, SnapshotMeta
 
 INCARNATIONS_ROW = b"i"
 ORIGIN_ROW_PREFIX = b"o"
 MACHINE_ROW_PREFIX = b"m"
 ROSTER_ROW = b"r"
 ROLLING_HASH_ROW = b"t"
+SMALL_STATE_BYTES_MAX = 512 << 10
+"""A transfer keeps so many bytes of rows in memory. A larger state is staged."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -80,6 +84,41 @@ class Rewrite:
         for rows in self._portions:
             self.rows += rows
             yield
+
+
+@dataclass(slots=True)
+class SnapshotRows:
+    """The rows of a snapshot on its way: those in the `staged` blocks of the store, and then those `in_memory`."""
+
+    in_memory: PackedRows = NO_ROWS
+    staged: range = NOT_STAGED
+    size_bytes: int = 0  # of all that were added
+
+    def add(self, rows: Sequence[tuple[bytes, bytes]]) -> None:
+        block = PackedRows.of(rows)
+        self.in_memory = PackedRows.chain([self.in_memory, block])
+        self.size_bytes += block.size_bytes
+
+    def stage(self) -> list[Entry]:
+        """Give up the rows in memory, if the state is large. The caller must write these `GroupWrite.live_rows`."""
+        if self.size_bytes <= SMALL_STATE_BYTES_MAX:
+            return []
+        blocks, self.in_memory = self.in_memory.blocks, NO_ROWS
+        start = self.staged.stop
+        self.staged = range(self.staged.start, start + len(blocks))
+        return [Entry(index, 0, EntryKind.NOOP, 0, block) for index, block in enumerate(blocks, start)]
+
+    def read(self, store: LogStore, group: int) -> Iterator[tuple[bytes, bytes]]:
+        """One staged block is in memory at a time. Raises DamagedRow."""
+        for index in self.staged:
+            block = store.data(group, index)
+            store.release_entry(group, index)
+            yield from unpack_rows(block)
+        yield from self.in_memory
+
+    def put_into(self, write: GroupWrite) -> None:
+        assert not (self.staged and self.in_memory)
+        write.install_rows, write.install_staged = self.in_memory, self.staged
 
 
 @dataclass(slots=True)

@@ -10,13 +10,13 @@ would close that member's clients. This holds up no checkpoint.
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from operator import itemgetter
 
 from cluster.cluster_time import TICK_MS
-from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite, LogStore
-from cluster.packed_rows import PackedRows
+from cluster.interfaces import DELETE_ALL_ROWS, MARK_MAX, GroupWrite, LogStore
+from cluster.packed_rows import STAGED_INDEX_MIN, PackedRows
 from cluster.raft.core import Raft
 from cluster.raft.progress import REPLICATE, ProgressState
 from cluster.replication import checkpoint
@@ -51,6 +51,8 @@ GATHERED_ROWS_MAX = 4_096
 """If a standby's rounds have taken so many changed rows from the state, a checkpoint frees their memory."""
 SWEPT_ROWS_MAX = 64
 """Stored rows that one step of a sweep compares with the live entries. Their keys may have to come from the disk."""
+STAGED_BLOCKS_MAX = 1 << 24
+"""The indexes that one transfer may use for its staged blocks."""
 
 
 class Compactor:
@@ -101,7 +103,9 @@ class Compactor:
         self._is_compaction_requested = self._is_checkpoint_requested = self._is_idle = False
         self._compacted_at_tick = raft.clock.ticks
         self._applied_at_idle_check = 0  # at the last `check_idle`
-        self._indexes_to_trim: list[int] = []
+        # At first, the blocks that an earlier process has staged.
+        self._indexes_to_trim = list(store.stored_below(self._group, MARK_MAX, STAGED_INDEX_MIN - 1))
+        self._unused_staged_index = max(self._indexes_to_trim, default=STAGED_INDEX_MIN) + 1
         self._is_sweeping = False
         self._sweep_iterator: Iterator[int] | None = None  # None: the sweep has not begun
         self._swept_dead_indexes: list[int] = []  # dead now, but maybe live in the newest checkpoint
@@ -119,6 +123,7 @@ class Compactor:
         else:
             checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
         self.checkpoint = self._next_compaction_point = meta
+        staged = [index for index in self._indexes_to_trim if index >= STAGED_INDEX_MIN]
         self._indexes_to_trim, self._swept_dead_indexes, self._sweep_iterator, self._is_sweeping = (
             [],
             [],
@@ -128,6 +133,7 @@ class Compactor:
         if self._machine.is_counting:
             self._machine.count_more()
         self._sweep(meta.index)
+        self.trim_staged(staged)
         self._gathered_rows, self._pinned_trims = {}, array("Q")
         self._rewrite = None
         self._machine.take_dead()
@@ -135,6 +141,18 @@ class Compactor:
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
         self._log_positions = [(meta.index, self.applied_bytes)]
         self._is_compaction_requested = self.is_damaged = self.is_rewrite_due = False
+
+    def begin_staging(self) -> range:
+        """An empty range that staged blocks may extend. No index comes twice, because its trim may be on its way."""
+        start = self._unused_staged_index
+        self._unused_staged_index += STAGED_BLOCKS_MAX
+        return range(start, start)
+
+    def trim_staged(self, indexes: Sequence[int]) -> None:
+        """Nobody will read or install these blocks."""
+        if indexes:
+            self._indexes_to_trim = sorted([*self._indexes_to_trim, *indexes])
+            self._request_turn()
 
     def detach(self) -> None:
         """The replica is deleted. A cycle with its group would keep the whole state in memory."""

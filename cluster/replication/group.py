@@ -18,14 +18,13 @@ from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite, LogStore
-from cluster.packed_rows import NO_ROWS, PackedRows
 from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
 from cluster.raft.ready import Ready, Role
 from cluster.raft.rpc import HeartbeatReply, InstallSnapshot, RaftMessage
 from cluster.replication import rollback, roster_register, version
-from cluster.replication.checkpoint import GroupState, StagedCheckpoint
+from cluster.replication.checkpoint import GroupState, SnapshotRows, StagedCheckpoint
 from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
@@ -99,9 +98,10 @@ class Group:
         self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
         self._newest_version = newest
-        self.staged = NO_ROWS  # rows of a snapshot that has arrived completely
+        self.snapshot_rows = SnapshotRows()  # of a snapshot that has arrived completely
         self.loaded = loaded  # the state that they describe
-        self.installing = False  # the rows in `staged` are on their way to the disk
+        self.installing = False  # these rows are on their way to the disk, or from there into the machine
+        self.is_unloaded = False  # the latter: the machine is empty, and nothing is applied
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
@@ -323,7 +323,7 @@ class Group:
         raft = self.raft
         if self.is_quiescent and message.__class__ is not HeartbeatReply:  # that answers its last heartbeat
             self.wake()
-        if self._store.is_full:
+        if self._store.is_full or self.throttle.awaits_room:
             messages = self.throttle.step(message)
         else:
             raft.step(message)
@@ -421,7 +421,7 @@ class Group:
         gateway = self.gateway
         assert gateway is not None
         event = due_event(gateway, self.applied, self.origins, following)
-        if event is None or self.begun > self.applied:
+        if event is None or self.begun > self.applied or self.is_unloaded:
             return
         self.state, self.gateway, output.has_replaced_gateway = TRANSITIONS[self.state][event], None, True
         if event == "lose_relay":
@@ -449,8 +449,8 @@ class Group:
             output.ready_number = ready.number
             write = output.write = GroupWrite(self.id, entries=ready.entries, hard_state=ready.hard_state)
             if ready.snapshot is not None:
-                write.install, write.install_rows = ready.snapshot, self.staged
-                write.install_applied = self.applied
+                write.install, write.install_applied = ready.snapshot, self.applied
+                self.snapshot_rows.put_into(write)
                 self.installing = True
             write.truncate_from, write.is_retained = ready.truncate_from, self.machine.is_retaining
         for state in ready.read_states:
@@ -502,6 +502,8 @@ class Group:
 
     def _apply(self, output: GroupOutput) -> None:
         """Apply as much as the group's share of the budget allows."""
+        if self.is_unloaded:
+            return
         budget, paused = self.budget, self._paused
         self.output = output  # steps outlast a turn, so they must not keep it
         if self.raft.log.pending_snapshot:  # it replaces these entries, and its configuration is in force
@@ -708,24 +710,44 @@ class Group:
             else:
                 self.compactor.request()
 
-    def stage(self, message: InstallSnapshot, rows: PackedRows, loaded: StagedCheckpoint) -> None:
-        """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows."""
+    def stage(self, message: InstallSnapshot, rows: SnapshotRows, loaded: StagedCheckpoint | None) -> None:
+        """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows.
+
+        If staged rows come without their `loaded` state, the caller must `finish_install` once the group `is_unloaded`.
+        """
         self.raft.step(message)
         if self.raft.log.pending_snapshot is message.meta:
-            self.staged, self.loaded = rows, loaded
+            self.snapshot_rows, self.loaded = rows, loaded
         else:
-            loaded.discard()
+            self.compactor.trim_staged(rows.staged)
+            if loaded is not None:
+                loaded.discard()
         self.touch()
 
     def installed(self, output: GroupOutput) -> None:
-        """A snapshot is durably installed in the store: load it."""
-        self.staged, self.installing = NO_ROWS, False
+        """A snapshot is durably installed in the store: take its state, or make room for that."""
+        rows, self.snapshot_rows = self.snapshot_rows, SnapshotRows()
         self.installs += 1
-        self._load()
-        self.raft.on_applied(self.applied)
+        if rows.staged and self.loaded is None:
+            # `applied` stays below the snapshot, so no new barrier passes, and the restart ends those that wait.
+            self.is_unloaded = True
+            self.machine.restore(())
+        else:
+            self.finish_install(self.loaded)
         if self.state is SERVING:
             self._restart_epoch(output)
         self.touch()
+
+    def finish_install(self, loaded: StagedCheckpoint | None) -> None:
+        self.loaded, self.installing, self.is_unloaded = loaded, False, False
+        self._load()
+        self.raft.on_applied(self.applied)
+        self.touch()
+
+    @property
+    def has_snapshot_pending(self) -> bool:
+        """Whether Raft has taken a snapshot whose state the machine does not have yet."""
+        return self.installing or self.raft.log.pending_snapshot is not None
 
 
 Handle = Group | Gateway

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.interfaces import DELETE_ALL_ROWS, GroupWrite
-from cluster.packed_rows import NO_ROWS, PackedRows
+from cluster.packed_rows import NO_ROWS, NOT_STAGED, PackedRows
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.journal.record import Journaled, RowLocation
 
@@ -26,6 +26,8 @@ class GroupDelta:
         truncate_from: log rows from this index on are deleted.
         replaces_rows: all rows of the snapshot are deleted first.
         installed_rows: of a snapshot that has replaced them. `rows` come later.
+        staged: the blocks that have these rows instead. They are in `live_rows` or in LMDB, and also in `skipped`. So
+            they go only when the whole delta is flushed, and a replay can read them again until then.
         entries: new log rows, by index. There may be gaps where entries were trimmed.
         trims: rows to delete from the log and from beside it, if they are there.
         skipped: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
@@ -39,6 +41,7 @@ class GroupDelta:
     truncate_from: int | None = None
     replaces_rows: bool = False
     installed_rows: PackedRows = NO_ROWS
+    staged: range = NOT_STAGED
     entries: dict[int, RowLocation | Entry] = field(default_factory=dict)
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
@@ -66,7 +69,7 @@ class GroupDelta:
         if write.checkpoint is not None:
             self.snapshot = write.checkpoint
             if DELETE_ALL_ROWS in write.checkpoint_rows[:1]:
-                self.replaces_rows, self.installed_rows, self.rows = True, NO_ROWS, {}
+                self._replace_rows(NO_ROWS, NOT_STAGED)
             self.rows.update(write.checkpoint_rows)
         if write.compact_to is not None:
             self.compacted = write.compact_to, write.compact_term
@@ -88,9 +91,15 @@ class GroupDelta:
         if not meta.index:
             self.is_deleted, self.trims, self.skipped, self.live_rows = True, [], [], {}
             self.replaced = []
-        self.replaces_rows, self.installed_rows, self.rows = True, write.install_rows, {}
+        self._replace_rows(write.install_rows, write.install_staged)
         self.snapshot = meta
         self.compacted = meta.index, meta.term
+
+    def _replace_rows(self, rows: PackedRows, staged: range) -> None:
+        for index in self.staged:
+            self.live_rows.pop(index, None)
+        self.replaces_rows, self.installed_rows, self.staged, self.rows = True, rows, staged, {}
+        self.skipped += staged
 
     def _truncate(self, start: int) -> None:
         self.truncate_from = start if self.truncate_from is None else min(self.truncate_from, start)

@@ -7,10 +7,11 @@ from contextlib import contextmanager
 from itertools import accumulate, chain, takewhile
 from typing import Any, NamedTuple, Protocol
 
+from cluster.packed_rows import unpack_rows
 from cluster.types import Configuration, Entry
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
-from node.storage.errors import lacks_space
+from node.storage.errors import CorruptRow, lacks_space
 from node.storage.journal.record import READ_CHUNK_BYTES, RowLocation
 from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
@@ -265,20 +266,40 @@ class DeltaWriter:
             self._put_group_state(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
             self._put_group_state(group, schema.SNAPSHOT, schema.encode_snapshot(group, changes.snapshot))
-        for key, value in chain(changes.installed_rows, changes.rows.items()):
-            delete_row(self._txn, self._tables, group, key)
-            if value is not None:
-                self._put_row(group, key, value)
-                self._count_bytes(len(value))
+        self._write_rows(group, changes)
         if changes.compacted is not None:
             self._put_group_state(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
         self._trims += batch_trims(group, changes.trims, BATCH_TRIMS_MAX, is_live=False)
         if self._txn.stat(self._tables[b"live"])["entries"]:
             self._trims += batch_trims(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
         for index, location in changes.live_rows.items():
-            self._put_live_entry(group, index, location)
-            self._count_bytes(location.length)
+            if index not in changes.staged:
+                self._put_live_entry(group, index, location)
+                self._count_bytes(location.length)
         self._trims += batch_trims(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
+
+    def _write_rows(self, group: int, changes: GroupDelta) -> None:
+        for key, value in chain(
+            changes.installed_rows, self._staged_rows(group, changes), changes.rows.items()
+        ):
+            delete_row(self._txn, self._tables, group, key)
+            if value is not None:
+                self._put_row(group, key, value)
+                self._count_bytes(len(key) + len(value))
+
+    def _staged_rows(self, group: int, changes: GroupDelta) -> Iterator[tuple[bytes, bytes]]:
+        """One block is in memory at a time. Raises CorruptRow."""
+        live = self._tables[b"live"]
+        for index in changes.staged:
+            pieces: list[Buffer] = []
+            if index in changes.live_rows:
+                pieces.append(self._read(changes.live_rows[index]))
+            else:
+                while piece := self._txn.get(schema.live_key(group, index, len(pieces)), db=live):
+                    pieces.append(piece)
+            if not pieces:
+                raise CorruptRow(group, None, "staged block of a snapshot")
+            yield from unpack_rows(schema.decode_entry(group, index, pieces).data)
 
     def _purge_deleted_replica(self, group: int) -> None:
         """Delete some entries of a deleted replica."""

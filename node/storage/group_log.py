@@ -10,6 +10,7 @@ import sys
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from heapq import merge
 from io import BytesIO
@@ -20,6 +21,7 @@ from typing import Any, TypeVar
 import lmdb
 
 from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, GroupWrite
+from cluster.packed_rows import NOT_STAGED, unpack_rows
 from cluster.repair.terms import EntryInDoubt, infer_terms
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta, UncachedEntry
 from node.storage.checksum import Buffer
@@ -77,6 +79,7 @@ class GroupLog:
         # (write, first index whose rows in LMDB no longer count).
         self._unflushed_truncations: deque[tuple[int, int]] = deque()
         self._install_write_number = 0  # the write that replaces all rows of the snapshot; 0: none is pending
+        self._staged = NOT_STAGED  # the blocks that have the rows of that write
         self._delete_write_number = 0  # the same for the write that deletes all rows beside the log
         self._unindexed_rows: list[tuple[int, Iterable[tuple[bytes, bytes | None]]]] = []  # by write
         self._unflushed_rows: dict[bytes, tuple[int, bytes | None]] = {}
@@ -290,7 +293,12 @@ class GroupLog:
         """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
         changed = self._changed_rows()
         newer = ((key, value) for key in sorted(changed) if (value := changed[key][1]) is not None)
-        yield from merge(() if self._install_write_number else self._stored_rows_except(changed), newer)
+        yield from merge(self._stored_rows_except(changed) if self._has_stored_rows else (), newer)
+
+    @property
+    def _has_stored_rows(self) -> bool:
+        """False: all rows of the snapshot are in memory."""
+        return bool(self._staged) or not self._install_write_number
 
     def _changed_rows(self) -> dict[bytes, tuple[int, bytes | None]]:
         """The rows that LMDB lacks."""
@@ -305,7 +313,7 @@ class GroupLog:
     def _stored_rows_except(self, changed: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
         key = None
         while True:
-            page, key = self._read_rows(key, ROW_BATCH_BYTES)
+            page, key = self._read_page(key, ROW_BATCH_BYTES)
             yield from [row for row in page.items() if row[0] not in changed]
             if key is None:
                 return
@@ -313,7 +321,7 @@ class GroupLog:
     def rows_after(self, key: bytes | None, bytes_max: int) -> list[tuple[bytes, bytes]]:
         """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""
         while True:
-            stored, last = ({}, None) if self._install_write_number else self._read_rows(key, bytes_max)
+            stored, last = self._read_page(key, bytes_max) if self._has_stored_rows else ({}, None)
             for changed, (_, value) in self._changed_rows().items():
                 if (key is None or changed > key) and (last is None or changed <= last):
                     if value is None:
@@ -390,7 +398,7 @@ class GroupLog:
         while self._unflushed_truncations and self._unflushed_truncations[0][0] <= number:
             self._unflushed_truncations.popleft()
         if self._install_write_number <= number:
-            self._install_write_number = 0
+            self._install_write_number, self._staged = 0, NOT_STAGED
         if self._delete_write_number <= number:
             self._delete_write_number = 0
 
@@ -429,13 +437,14 @@ class GroupLog:
             self._read_cache.drop_group(self._group)
         self._truncate(number, min(write.install_applied, meta.index) + 1)
         self._term_starts, self._terms, self._last = [meta.index], [meta.term], meta.index
-        self._install_write_number = number
+        self._install_write_number, self._staged = number, write.install_staged
         self._unflushed_rows, self._unindexed_rows = {}, [(number, write.install_rows)]
         self._oldest_rows_write = self._newest_rows_write = number
 
     def _note_rows(self, number: int, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
         if rows[0] == DELETE_ALL_ROWS:
             self._install_write_number, self._unflushed_rows, self._unindexed_rows = number, {}, []
+            self._staged = NOT_STAGED
         self._oldest_rows_write, self._newest_rows_write = (
             self._oldest_rows_write if self._unflushed_rows else number,
             number,
@@ -598,6 +607,31 @@ class GroupLog:
                 return schema.decode_entry(self._group, index, pieces) if pieces else None
         except lmdb.Error as error:
             raise as_store_error(error, self._environment.path) from error
+
+    def _read_page(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
+        """Like `_read_rows`, also for rows that are still staged."""
+        if self._staged:
+            with suppress(KeyError):  # the flusher deletes the blocks only after it has put all their rows
+                return self._read_staged_rows(after)
+        return self._read_rows(after, bytes_max)
+
+    def _read_staged_rows(self, after: bytes | None) -> tuple[dict[bytes, bytes], bytes | None]:
+        """The rest of one block. Raises KeyError if a block has gone."""
+        begun = 0 if after is None else bisect_right(self._staged, after, key=self._first_staged_key)
+        for index in self._staged[max(begun - 1, 0) :]:
+            rows = unpack_rows(self._staged_block(index))
+            if page := {key: value for key, value in rows if after is None or key > after}:
+                return page, next(reversed(page))
+        return {}, None
+
+    def _first_staged_key(self, index: int) -> bytes:
+        return next(unpack_rows(self._staged_block(index)))[0]
+
+    def _staged_block(self, index: int) -> bytes:
+        entry = self._read_overlay(self._unflushed_live, index) or self._read_live(index)
+        if entry is None:
+            raise KeyError(index)
+        return entry.data
 
     def _read_rows(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
         """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 import lmdb
 
+from cluster.packed_rows import STAGED_INDEX_MIN
 from cluster.types import Entry, EntryKind, HardState
 from node.storage.bit_flips import CHANCE_BYTES, SEARCHES_MAX, VALUE_BYTES_MAX, Poll, flipped_bit
 from node.storage.bulk_load import entry_puts
@@ -30,7 +31,6 @@ from node.storage.lmdb.row_checks import RowChecks, has_entries, is_checkpoint_r
 from node.storage.lmdb.structure import Structure, reading_file
 
 TRANSACTION_ROWS_MAX = 256
-INDEX_MAX = (1 << 64) - 2
 
 
 class Hole(NamedTuple):
@@ -146,7 +146,7 @@ class RemainingLog(GroupLog):
             return False
 
     def indexes_after(self, index: int) -> list[int]:
-        return list(self.stored_below(INDEX_MAX, index))
+        return list(self.stored_below(STAGED_INDEX_MIN - 1, index))
 
     def intact(self, index: int) -> Entry | None:
         with suppress(CorruptRow, KeyError):

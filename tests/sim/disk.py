@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, DamagedRow, GroupWrite, ReadPending
+from cluster.packed_rows import STAGED_INDEX_MIN, unpack_rows
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 
@@ -81,7 +82,7 @@ class GroupImage:
             self.compacted_term = write.compact_term
             self.compacted = write.compact_to
         for index in (*write.trims, *write.replaced):
-            assert index <= self.compacted
+            assert index <= self.compacted or index >= STAGED_INDEX_MIN
             self.log.pop(index, None)
             self.live.pop(index, None)
             self.damaged.pop(index, None)
@@ -102,6 +103,8 @@ class GroupImage:
             self.live.clear()
         self.damaged = {index: None for index in self.damaged if index in self.live}
         self.rows, self.is_checkpoint_damaged = dict(write.install_rows), False
+        for index in write.install_staged:
+            self.rows.update(unpack_rows(self.live.pop(index).data))
         self.snapshot = meta
         self.compacted = self.last = meta.index
         self.compacted_term = meta.term

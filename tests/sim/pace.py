@@ -3,8 +3,8 @@
 import random
 from collections.abc import Sequence
 
-from cluster.repair import snapshot, snapshot_receivers
-from cluster.replication import group, origin, steps, transient_group
+from cluster.repair import snapshot
+from cluster.replication import checkpoint, group, origin, steps, transient_group
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands import costs
 from node.broker.queues.mqtt import rows
@@ -26,7 +26,7 @@ def draw(limits: Limits, rng: random.Random) -> None:
         (held_answers, "RELEASE_BATCH_MAX", rng.choice((1, 256))),
         (rows, "STEP_ROWS_MAX", 1),
         (snapshot, "READ_ROWS_MAX", rows_max := rng.choice((5, 2_048))),
-        (snapshot_receivers, "SMALL_STATE_BYTES_MAX", 16 * rows_max),
+        (checkpoint, "SMALL_STATE_BYTES_MAX", 16 * rows_max),
     ]
 
 

@@ -3,7 +3,7 @@
 import random
 
 from cluster.interfaces import GroupWrite
-from cluster.packed_rows import PackedRows
+from cluster.packed_rows import STAGED_INDEX_MIN, PackedRows
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.log_store import LmdbStore
 from tests.sim.disk import Disk
@@ -35,6 +35,7 @@ class GroupLife:
         self.applied = 0
         self.commit = 0
         self.live: set[int] = set()
+        self._staged_index = STAGED_INDEX_MIN
 
     def next_writes(self) -> list[GroupWrite]:
         """Writes of one random kind."""
@@ -89,7 +90,7 @@ class GroupLife:
         self.live = {index for index in self.live if self.random.random() < 0.8}
 
     def _install(self, last: int) -> list[GroupWrite]:
-        """A leader's state at a higher index, with the rows that this member lacks, in two writes."""
+        """A leader's state at a higher index, with the rows that this member lacks, in several writes."""
         self.term += 1
         index = max(last, self.commit) + self.random.randint(-2, 5)
         if index <= self.commit:
@@ -98,12 +99,30 @@ class GroupLife:
             e for e in self._entries(self.applied + 1, index - self.applied) if self.random.random() < 0.5
         ]
         write = GroupWrite(GROUP, install=SnapshotMeta(index, self.term, index, FIRST, 1))
-        write.install_rows = PackedRows.of([(b"k%d" % i, b"new") for i in range(self.random.randrange(9))])
+        rows = [(b"k%d" % i, b"new") for i in range(self.random.randrange(9))]
+        staging = self._stage(rows, write) if self.random.random() < 0.5 else []
+        if not staging:
+            write.install_rows = PackedRows.of(rows)
         write.install_applied = self.applied
         write.hard_state = HardState(self.term, 0, index)
         self.live |= {entry.index for entry in fresh}
         self.applied = self.commit = index
-        return [GroupWrite(GROUP, live_rows=fresh), write]
+        return [GroupWrite(GROUP, live_rows=fresh), *staging, write]
+
+    def _stage(self, rows: list[tuple[bytes, bytes]], install: GroupWrite) -> list[GroupWrite]:
+        """Some blocks are larger than a piece of LMDB."""
+        blocks = [
+            PackedRows.of(
+                [(key, value * self.random.choice([1, 30_000])) for key, value in rows[at : at + 2]]
+            )
+            for at in range(0, len(rows), 2)
+        ]
+        install.install_staged = range(self._staged_index, self._staged_index + len(blocks))
+        self._staged_index += len(blocks)
+        return [
+            GroupWrite(GROUP, live_rows=[Entry(index, 0, 0, 0, block.blocks[0])])
+            for index, block in zip(install.install_staged, blocks, strict=True)
+        ]
 
 
 def assert_alike(store: LmdbStore, disk: Disk) -> None:

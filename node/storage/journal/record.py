@@ -38,17 +38,21 @@ REPLACED_BIT = 1 << 63
 it must stop. It has no row of such a number, and so deletes nothing."""
 RECEIPT_BIT = 1 << 62
 """Marks the number of a `receipt` among the replaced indexes. No row has such a number either."""
+STAGED_KEY = bytes(schema.ROW_KEY_BYTES_MAX + 1)
+"""The key of an install's only row, if its value names staged blocks. No table takes so long a key. So the replay of
+release 1.2 fails, where it would otherwise install an empty state."""
 
 _WRITE_HEADER = struct.Struct(">IB")  # group, which fields follow
 _INDEX = struct.Struct(">Q")
 _INDEX_AND_TERM = struct.Struct(">QQ")
+_RANGE = struct.Struct(">QQ")  # start, stop
 _ENTRIES = struct.Struct(">QI")  # first index, count
 _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
 
 SnapshotRow = tuple[bytes, bytes | None]
 MetaPart = bytes | memoryview
-"""A view is a block of a snapshot's rows. It is never copied: all of them together are as large as a group's state."""
+"""A view is a block of a snapshot's rows. It is never copied."""
 EncodeRows = Callable[[Sequence[SnapshotRow], list[MetaPart]], None]
 _new = tuple.__new__  # a NamedTuple's own constructor is a call in Python
 
@@ -224,9 +228,8 @@ def encode_write(
         meta += (
             _length_prefixed(schema.encode_snapshot(group, write.install)),
             _INDEX.pack(write.install_applied),
-            _LENGTH.pack(len(write.install_rows)),
-            *[memoryview(block) for block in write.install_rows.blocks],
         )
+        _encode_installed_rows(write, meta)
     if write.truncate_from is not None:
         fields |= TRUNCATE
         meta.append(_INDEX.pack(write.truncate_from))
@@ -261,6 +264,14 @@ def encode_write(
             meta.append(_LIVE_ROW.pack(entry.index, length))
     meta[begin] = _WRITE_HEADER.pack(group, fields)
     return rows_bytes
+
+
+def _encode_installed_rows(write: GroupWrite, meta: list[MetaPart]) -> None:
+    if staged := write.install_staged:
+        _encode_rows([(STAGED_KEY, _RANGE.pack(staged.start, staged.stop))], meta)
+    else:
+        meta.append(_LENGTH.pack(len(write.install_rows)))
+        meta += [memoryview(block) for block in write.install_rows.blocks]
 
 
 def _length_prefixed(data: bytes) -> bytes:
@@ -298,7 +309,11 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     if fields & INSTALL:
         write.install = schema.decode_snapshot(group, reader.blob() or b"")
         write.install_applied = reader.number(_INDEX)
-        write.install_rows = PackedRows.of([(key, value or b"") for key, value in reader.rows()])
+        rows = [(key, value or b"") for key, value in reader.rows()]
+        if rows and rows[0][0] == STAGED_KEY:
+            write.install_staged = range(*_RANGE.unpack(rows[0][1]))
+        else:
+            write.install_rows = PackedRows.of(rows)
     if fields & TRUNCATE:
         write.truncate_from = reader.number(_INDEX)
     if fields & ENTRIES:

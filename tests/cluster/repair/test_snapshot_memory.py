@@ -4,12 +4,18 @@ from collections.abc import Iterable, Iterator
 
 import pytest
 
+from cluster.interfaces import MARK_MAX
+from cluster.packed_rows import STAGED_INDEX_MIN
 from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX
-from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS, STALLED_MS_MAX
+from cluster.repair.snapshot_senders import STALLED_MS_MAX
 from cluster.replication.envelope import Health, SnapshotOffer, SnapshotPart
 from cluster.replication.state_machine import Row
+from cluster.replication.steps import Steps
+from node.storage.journal.record import write_bytes
 from tests.cluster.repair.scenes import (
     ENTRY_BYTES,
+    KEEP,
+    LAG_ENTRIES_MAX,
     LATE,
     PASS,
     RATE,
@@ -44,7 +50,14 @@ class WideCopy(Copy):
 
     def held_rows(self) -> dict[int, int]:
         """By group, at the late node."""
-        return {gid: len(each.rows) for gid, each in self.hosts[LATE].receivers._receivers.items()}
+        receivers = self.hosts[LATE].receivers._receivers
+        return {gid: each.rows.size_bytes // ENTRY_BYTES for gid, each in receivers.items()}
+
+    def staged_blocks(self, node: int) -> list[int]:
+        disk = self.world.nodes[node].disk
+        return [
+            index for gid in self.shards for index in disk.stored_below(gid, MARK_MAX, STAGED_INDEX_MIN - 1)
+        ]
 
     def run_until_rows(self, count: int) -> None:
         for _ in range(1000):
@@ -54,9 +67,23 @@ class WideCopy(Copy):
         pytest.fail("no rows arrive")
 
 
+def lagging_copy() -> WideCopy:
+    """The late node has a state, and has just started again. The others no longer have the log that it lacks."""
+    copy = WideCopy({LATE: 10 * RATE}, entries=10)
+    copy.world.start(LATE)
+    copy.finish()
+    copy.run(2000)
+    copy.world.crash(LATE)
+    for _ in range(LAG_ENTRIES_MAX + 10):
+        copy.write(KEEP)
+    copy.run(1000)
+    copy.world.start(LATE)
+    return copy
+
+
 @pytest.fixture(autouse=True)
 def small_states(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.repair.snapshot_receivers.SMALL_STATE_BYTES_MAX", SMALL_ROWS * ENTRY_BYTES)
+    monkeypatch.setattr("cluster.replication.checkpoint.SMALL_STATE_BYTES_MAX", SMALL_ROWS * ENTRY_BYTES)
     monkeypatch.setattr("cluster.repair.snapshot.READ_ROWS_MAX", 8)
 
 
@@ -85,33 +112,74 @@ def test_a_sender_that_must_compact_reads_the_other_rows_ahead() -> None:
     for _ in range(150):
         copy.write(PASS)
     assert leader.senders.transfers[1, LATE].meta is offered is not leader.groups[1].compactor.checkpoint
+    assert copy.staged_blocks(leader.node) and not leader.senders.transfers[1, LATE].rows_ahead.in_memory
     copy.finish()
+    assert not copy.staged_blocks(leader.node)
     parts = [part for part in copy.messages(SnapshotPart) if part.index == offered.index]
     assert parts[-1].last and sum(len(part.rows) for part in parts) > ROWS
 
 
-def test_a_receiver_holds_one_large_state_at_a_time() -> None:
-    """Each waits for longer than a sender's patience, and none has to begin again."""
-    copy, second_largest = WideCopy({LATE: RATE // 2}, SHARDS, entries=10), []
+def test_a_receiver_keeps_no_large_state_in_memory_and_writes_none_at_once() -> None:
+    copy, held_bytes, written_bytes = WideCopy({LATE: RATE}, SHARDS, entries=10), [0], []
+    copy.world.on_turn.append(lambda _sim, turn: written_bytes.extend(map(write_bytes, turn.writes)))
     copy.world.start(LATE)
-    seconds = copy.finish(lambda: second_largest.append(sorted([0, 0, *copy.held_rows().values()])[-2]))
-    assert seconds > 3 * STALLED_MS_MAX / 1000
-    assert SMALL_ROWS <= max(second_largest) <= SMALL_ROWS + 2 * PARTS_IN_FLIGHT_MAX
-    assert sorted(offer.group for offer in copy.messages(SnapshotOffer) if offer.group) == [*SHARDS]
-
-
-def test_a_large_state_from_a_dead_sender_holds_up_no_other() -> None:
-    copy = WideCopy({LATE: RATE}, SHARDS, entries=10)
-    copy.world.start(LATE)
-    copy.run_until_rows(ROWS // 4)
     receivers = copy.hosts[LATE].receivers._receivers
-    first = max(receivers.values(), key=lambda each: len(each.rows))
-    others = [each for each in receivers.values() if each.sender != first.sender]
-    copy.world.crash(first.sender)
-    copy.run(NO_PROGRESS_GRACE_MS + 1500)
-    assert max(len(each.rows) for each in others) > SMALL_ROWS + 2 * PARTS_IN_FLIGHT_MAX
-    copy.world.start(first.sender)
+    copy.finish(lambda: held_bytes.extend(each.rows.in_memory.size_bytes for each in receivers.values()))
+    assert max(held_bytes) <= SMALL_ROWS * ENTRY_BYTES
+    assert max(written_bytes) <= (SMALL_ROWS + 2) * ENTRY_BYTES
+    assert sorted(offer.group for offer in copy.messages(SnapshotOffer) if offer.group) == [*SHARDS]
+    assert not copy.staged_blocks(LATE)
+
+
+def test_a_lagging_replica_frees_its_old_state_before_it_loads_the_new_one(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    copy, old_states = lagging_copy(), []
+
+    def load(machine: WideMachine, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
+        old_states.append(dict(copy.hosts[LATE].groups[1].machine.live()))
+        yield
+        machine.restore(rows)
+
+    monkeypatch.setattr(WideMachine, "restore_in_steps", load)
     copy.finish()
+    assert old_states == [{}]
+
+
+@pytest.mark.parametrize("turns", range(8))
+def test_a_crash_at_the_end_of_a_copy_leaves_the_old_state_or_the_new_one(turns: int) -> None:
+    copy = lagging_copy()
+    old_count = len(copy.hosts[LATE].groups[1].machine.live())
+    copy.run_until_rows(ROWS - 4)
+    sim = copy.world.nodes[LATE]
+    mark = sim.disk.mark
+    while sim.disk.mark < mark + turns and not copy.hosts[LATE].groups[1].installs:
+        copy.run(1)
+    copy.world.crash(LATE)
+    copy.world.start(LATE)
+    group = copy.hosts[LATE].groups[1]
+    assert len(group.machine.live()) == old_count or len(group.machine.live()) > LAG_ENTRIES_MAX
+    assert not group.raft.recovering
+    copy.finish()
+    copy.run(1000)
+    assert not copy.staged_blocks(LATE)
+
+
+def test_a_replica_that_cannot_load_what_it_has_installed_gives_up_its_vote(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    copy = lagging_copy()
+    group = copy.hosts[LATE].groups[1]
+
+    def fail(_machine: WideMachine, _rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
+        yield
+        raise ValueError
+
+    monkeypatch.setattr(WideMachine, "restore_in_steps", fail)
+    while copy.hosts[LATE].groups.get(1) is group:
+        copy.run(20)
+    view = copy.world.nodes[LATE].disk.view(1)
+    assert view.initial_state()[0].recovering and not view.snapshot_meta().index
 
 
 def test_rows_from_a_deposed_leader_are_freed() -> None:
@@ -125,3 +193,4 @@ def test_rows_from_a_deposed_leader_are_freed() -> None:
     copy.world.crash(leader)
     copy.run(STALLED_MS_MAX)
     assert group.raft.term > term and not copy.held_rows()
+    assert not copy.staged_blocks(LATE)

@@ -139,7 +139,9 @@ def test_a_sender_that_is_low_on_disk_compacts_during_the_copy() -> None:
 
 def led_group(gid: int, live: int = 1_000) -> Mock:
     """Member 4 lacks two entries."""
-    group = Mock(id=gid, compactor=Mock(is_writing=False, checkpoint=Mock(index=5_000), log_pins={}))
+    group = Mock(
+        id=gid, installing=False, compactor=Mock(is_writing=False, checkpoint=Mock(index=5_000), log_pins={})
+    )
     group.compactor.is_damaged = False
     group.raft.progress = {4: Mock(match_index=4_998)}
     group.machine = Mock(is_counting=False, live=lambda: range(live))
@@ -148,7 +150,9 @@ def led_group(gid: int, live: int = 1_000) -> Mock:
 
 def test_short_transfer_does_not_wait_for_the_copies_of_backlogs() -> None:
     groups = {1: led_group(1), 2: led_group(2, live=0)}
-    senders = SnapshotSenders(groups, Mock(), Clock(1_000), bytes_per_s_max=0, entry=Mock(), messenger=Mock())
+    senders = SnapshotSenders(
+        groups, Mock(), Clock(1_000), bytes_per_s_max=0, entry=Mock(), write=Mock(), messenger=Mock()
+    )
     for gid, peer in ((1, 2), (1, 3), (1, 5), (1, 4), (2, 5)):
         senders.offer(groups[gid], peer)
     assert list(senders.transfers) == [(1, 2), (1, 3), (1, 4), (2, 5)]
@@ -159,7 +163,13 @@ def test_transfers_to_a_stuck_member_hold_up_no_other_member() -> None:
     groups = {gid: led_group(gid) for gid in range(SENDERS_MAX + 1)}
     clock, envelopes = Clock(1_000), defaultdict(lambda: Envelope(1, 1, 1))
     senders = SnapshotSenders(
-        groups, Mock(), clock, bytes_per_s_max=0, entry=Mock(), messenger=Messenger(envelopes.__getitem__, ())
+        groups,
+        Mock(),
+        clock,
+        bytes_per_s_max=0,
+        entry=Mock(),
+        write=Mock(),
+        messenger=Messenger(envelopes.__getitem__, ()),
     )
     for group in groups.values():
         senders.offer(group, 2)

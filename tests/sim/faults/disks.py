@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from cluster.membership import bootstrap
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
+from cluster.packed_rows import STAGED_INDEX_MIN
 from cluster.raft import catch_up_throttle
 from tests.node.parts import groups_of, replica_set_of
 from tests.sim.checks.history import Violation
@@ -86,7 +87,9 @@ class DiskFaults:
         was_full, self._was_full[sim.id] = self._was_full.get(sim.id), sim.disk.is_full
         for write in turn.writes if was_full and sim.disk.is_full else ():
             rows = [
-                entry for entry in write.live_rows if (write.group, entry.index) not in self._world.damaged
+                entry
+                for entry in write.live_rows
+                if entry.index < STAGED_INDEX_MIN and (write.group, entry.index) not in self._world.damaged
             ]
             if (
                 size := sum(len(entry.data) for entry in rows)

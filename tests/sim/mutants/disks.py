@@ -98,7 +98,7 @@ def quarantined_store_goes_at_once(patch: Patch) -> None:
 
 def full_disk_takes_any_snapshot(patch: Patch) -> None:
     """A member without space stores all that it has missed."""
-    patch.setattr(SnapshotReceivers, "is_too_large", lambda transfers, receiver: False)
+    patch.setattr(SnapshotReceivers, "is_too_large", lambda transfers, group, receiver: False)
 
 
 def full_disk_acknowledges_what_it_declines(patch: Patch) -> None:

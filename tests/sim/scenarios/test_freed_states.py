@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.raft.rpc import InstallSnapshot
-from cluster.replication.checkpoint import StagedCheckpoint
+from cluster.replication.checkpoint import SnapshotRows, StagedCheckpoint
 from cluster.types import METADATA_GROUP
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
@@ -59,7 +59,9 @@ def test_snapshot_that_comes_too_late_is_freed() -> None:
     group, machine = replica_at(core, METADATA_GROUP), core.metadata.blank()
     meta, context = group.compactor.checkpoint, weakref.ref(machine._context)
     group.stage(
-        InstallSnapshot(group.leader, group.node, group.term, meta), [], StagedCheckpoint(meta, machine)
+        InstallSnapshot(group.leader, group.node, group.term, meta),
+        SnapshotRows(),
+        StagedCheckpoint(meta, machine),
     )
     del machine
     assert context() is None

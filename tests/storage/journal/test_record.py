@@ -30,7 +30,10 @@ def writes(draw: st.DrawFn) -> GroupWrite:
     write = GroupWrite(draw(u32))
     if draw(st.booleans()):
         write.install = draw(positions)
-        write.install_rows = PackedRows.of(draw(st.lists(st.tuples(row_keys, payload), max_size=3)))
+        if draw(st.booleans()):
+            write.install_staged = range(1 << 61, (1 << 61) + draw(st.integers(1, 1 << 24)))
+        else:
+            write.install_rows = PackedRows.of(draw(st.lists(st.tuples(row_keys, payload), max_size=3)))
         write.install_applied = draw(u64)
     if draw(st.booleans()):
         write.checkpoint = draw(positions)
@@ -128,6 +131,7 @@ def test_the_compiled_codec_overlooks_no_field() -> None:
     position, rows = SnapshotMeta(1, 2, 3, Configuration((1,)), 4), [Entry(5, 1, 1, 9, b"data")]
     alone = [
         {"install": position, "install_rows": PackedRows.of([(b"k", b"v")]), "install_applied": 1},
+        {"install": position, "install_staged": range(7, 9)},
         {"truncate_from": 0},
         {"entries": rows},
         {"hard_state": HardState(0, 0, 0)},
