@@ -24,6 +24,8 @@ RESUBMIT_MS = 10_000
 """A command that has had no effect after so long is made again: a former leader's late one may have undone it."""
 FORECAST_CHECKS = 40
 """After so many checks for room, a paused job reads its step again if messages have come or gone."""
+RUNNING_MAX = 256
+"""Jobs in one group. Each takes some KiB while it waits, and one policy may start any number."""
 _SIZES_PER_RUN_COST = 16
 
 
@@ -43,6 +45,9 @@ def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
     while refused := _submit(job, uid, (yield from _read(job, uid))):
         if _can_extend(job) and (request := job.machine.to_extend(uid, ENTRIES_MAX)):
             yield from _extend_expiries(job, uid, request)
+        elif len(job.machine.backfill_pending) > RUNNING_MAX:
+            yield from job.defer()
+            return  # it starts again after the others, whose steps may be urgent
         else:
             yield from _await_room(job, uid, *refused)
     yield from job.sleep(RESUBMIT_MS)
@@ -114,6 +119,8 @@ def _await_room(job: Job, uid: int, size_bytes: int, forecast: StepForecast) -> 
     while not forecast.is_outdated(queues()[uid]):
         for _ in range(FORECAST_CHECKS):
             yield from job.defer()
+            if len(job.machine.backfill_pending) > RUNNING_MAX:
+                return
             if job.has_room(size_bytes, forecast.urgency(queues()[uid], job.log_time)):
                 return
 
@@ -130,5 +137,6 @@ BACKFILL_JOB_KIND = JobKind(
         "applying changed settings to the older messages of", "undo the policy, consume or purge the messages"
     ),
     lambda: reconfigure.BACKFILL_RUNS_MAX,
+    running_max=RUNNING_MAX,
     has_work=lambda machine, uid: uid in machine.backfill_pending,
 )

@@ -6,6 +6,7 @@ from cluster.multiraft.host import Host
 from cluster.multiraft.idle_mode import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from node.control import settings_admission
 from node.control.backfill import BACKFILL_JOB_KIND
 from node.control.dead_letter_jobs import DeadLetterJobs
 from node.control.jobs import Growth, JobKind, Jobs
@@ -57,6 +58,8 @@ class LeaderTaskRunner(ControlLoop):
     def paused_jobs(self) -> dict[Growth, list[int]]:
         """The uids of the queues whose jobs wait for memory, for each kind that has any."""
         paused: dict[Growth, list[int]] = {}
+        if self._reconciler.paused:
+            paused[settings_admission.GROWTH] = list(self._reconciler.paused)
         for jobs in (self._backfills, *self._jobs):
             if jobs.groups and jobs.kind.growth and (uids := jobs.paused_queues()):
                 paused[jobs.kind.growth] = sorted({*uids, *paused.get(jobs.kind.growth, ())})

@@ -55,7 +55,7 @@ class ControlLoops:
         self.hollower = Hollower(host, store, metadata, disk.free_bytes)
         self.placement = QueuePlacement(host.handles, host.membership, metadata)
         self.usage_reports = UsageReports(host, shards, disk)
-        self.reconciler = Reconciler(host.directory, metadata, queues, self.auditor)
+        self.reconciler = Reconciler(host.directory, metadata, queues, self.auditor, context.memory)
         self.leader_tasks = LeaderTaskRunner(host, queues, self.reconciler, context, self.changed_groups)
         self.name_eviction = NameEviction(context, shards, self.auditor)
         self.retiring = RetirementController(frontend, host.handles)

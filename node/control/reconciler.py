@@ -20,7 +20,9 @@ from node.broker.queues.moves.states import MoveStates
 from node.control.auditor import Auditor
 from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_queue_command
+from node.control.settings_admission import SettingsAdmission, Verdict
 from node.session.control_loop import ControlLoop
+from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.topology.queue_creation import arguments_command, create_command
 
 DELETIONS_MAX = 200
@@ -51,7 +53,12 @@ class Reconciler(ControlLoop):
         metadata: MetadataMachine,
         queues: Mapping[int, QueueMachine],
         auditor: Auditor,
+        memory: MemoryGuard,
     ) -> None:
+        self._memory = memory
+        self.admission = SettingsAdmission(memory, queues)
+        self.paused: dict[int, None] = {}  # uids whose new arguments had no room when they were last checked
+        self._to_retry: deque[int] = deque()  # those of them that `tick` has yet to check again
         self._auditor = auditor
         self._directory = directory
         self._metadata = metadata
@@ -71,6 +78,8 @@ class Reconciler(ControlLoop):
         """Delete orphans and, if the last sweep has ended, give `tick` all queues of the groups led here."""
         self._ended_queues.start_pass()
         self._deleting_uids.clear()
+        if not self._to_retry:
+            self._to_retry.extend(self.paused)
         if self._passes_to_skip:
             self._passes_to_skip -= 1
             return
@@ -98,18 +107,33 @@ class Reconciler(ControlLoop):
 
     def tick(self) -> bool:
         """Create the next few queues that their group lacks, or update their arguments. True: more are left."""
-        if not self._to_sync:
-            return False
-        synced = 0
-        for _ in range(min(EXAMINED_MAX, len(self._to_sync))):
-            record = self._topology.queue_by_uid(self._to_sync.popleft())
-            if record is not None and (command := self._sync_command(record)):
-                self._swept_versions.pop(record.group, None)
-                if self._directory[record.group].leads and record.uid not in self._metadata.moves.active:
-                    self._submit(record.group, command)
-                if (synced := synced + 1) == SYNCS_PER_TICK_MAX:
-                    break
-        return bool(self._to_sync)
+        pending, synced = self._to_sync or self._to_retry, 0
+        for _ in range(min(EXAMINED_MAX, len(pending))):
+            verdict = self._sync(uid := pending.popleft())
+            if verdict is Verdict.UNMEASURED:
+                pending.appendleft(uid)
+                break
+            if verdict is Verdict.NO_ROOM:
+                self.paused[uid] = None
+            else:
+                self.paused.pop(uid, None)
+            if verdict is not None and (synced := synced + 1) == SYNCS_PER_TICK_MAX:
+                break
+        return bool(self._to_sync or self.paused)
+
+    def _sync(self, uid: int) -> Verdict | None:
+        """None: this node has nothing to submit for the queue now."""
+        record = self._topology.queue_by_uid(uid)
+        if record is None or not (command := self._sync_command(record)):
+            return None
+        self._swept_versions.pop(record.group, None)
+        if not self._directory[record.group].leads or uid in self._metadata.moves.active:
+            return None
+        is_change = self._queues[record.group].arguments_of(uid) is not None
+        verdict = self.admission.admit(record) if is_change else Verdict.ADMITTED
+        if verdict is Verdict.ADMITTED:
+            self._submit(record.group, command)
+        return verdict
 
     def _sync_command(self, record: QueueRecord) -> commands.Parts:
         """Empty: the local replica needs none."""

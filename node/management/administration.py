@@ -22,11 +22,12 @@ from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.commands import ADMINISTRATOR, NO_SESSION, TEXT_SIZE_MAX, Actor, Detail
 from node.broker.metadata.conditions import Condition, guarded
 from node.broker.metadata.effects import PolicyChanged
-from node.broker.metadata.policies.policy import Policy
+from node.broker.metadata.policies.policy import Policy, Ranking
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import version_needed_for
 from node.broker.queues import commands
 from node.broker.version import Behaviour, Capability
+from node.control.settings_admission import GROWTH, Verdict
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
@@ -147,7 +148,7 @@ class Administration:
             caller, text, METADATA_GROUP, lambda request_id: guarded(condition, command(request_id))
         )
         _raise_if_refused(caller, text, value)
-        await self._await_propagation([value], had_links=had_links)
+        _raise_if_paused(await self._await_propagation([value], had_links=had_links))
         return value
 
     async def change_together(
@@ -166,7 +167,11 @@ class Administration:
         self.check_not_retired(caller)
         for text, reply in zip(commands_by_text, replies, strict=True):
             _raise_if_refused(caller, text, reply)
-        await self._await_propagation(replies, had_links=had_links)
+        _raise_if_paused(await self._await_propagation(replies, had_links=had_links))
+
+    def check_room(self, growth_bytes: int) -> None:
+        """Raises ResourceError if queues cannot grow by so much for new settings."""
+        self._core.loops.reconciler.admission.check_room(growth_bytes)
 
     async def _admit(self, builders: Collection[Command]) -> None:
         """Raise for what no command can carry, or has no memory, before anybody waits for a reply."""
@@ -197,6 +202,7 @@ class Administration:
         had_links = bool(self._core.metadata.links)
         prefix = self._audit_prefix(caller, IMPORT_AUDIT_DETAIL)
         refused: list[tuple[T, AmqpError]] = []
+        paused_count = 0
         for start in range(0, count, SUBMIT_BATCH_MAX):
             batch = list(islice(imported, SUBMIT_BATCH_MAX))
             if is_growth:
@@ -219,22 +225,24 @@ class Administration:
                 for each, reply in zip(batch, replies, strict=True)
                 if isinstance(reply, AmqpError)
             ]
-            await self._await_propagation(
-                replies, had_links=False
-            )  # now, because later queues begin with these policies
+            # Now, because later queues begin with these policies.
+            paused_count += await self._await_propagation(replies, had_links=False)
         await self._await_propagation((), had_links=had_links)
+        if caller.address and not refused:  # an import at the start has nobody to tell, and must not fail
+            _raise_if_paused(paused_count)
         return refused
 
-    async def _await_propagation(self, replies: Sequence[object], *, had_links: bool) -> None:
-        """Wait until committed changes have reached the queues and the links.
+    async def _await_propagation(self, replies: Sequence[object], *, had_links: bool) -> int:
+        """Wait until committed changes have reached the queues and the links. Returns how many queues had no room.
 
         Parameters, policies, permissions and vhosts all decide which links run, so any change may have stopped one.
         """
-        await self._apply_policies(
+        paused_count = await self._apply_policies(
             [policy for reply in replies if isinstance(reply, PolicyChanged) for policy in reply.policies]
         )
         if had_links and self._queries is not None:
             await await_stopped(self._queries, self._core.host.groups[METADATA_GROUP].applied)
+        return paused_count
 
     async def _reserve_memory(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""
@@ -263,37 +271,49 @@ class Administration:
             condition,
         )
         assert isinstance(record, QueueRecord), "the metadata group's reply"
-        await self._sync_arguments((record,))
+        _raise_if_paused(await self._sync_arguments((record,)))
 
-    async def _apply_policies(self, changed: Sequence[Policy]) -> None:
-        """Sync the arguments of the queues that these policies match."""
+    async def _apply_policies(self, changed: Sequence[Policy]) -> int:
+        """Like `_sync_arguments`, for the queues that these policies match."""
         by_vhost: dict[str, list[Policy]] = {}
         for policy in changed:
             by_vhost.setdefault(policy.vhost, []).append(policy)
+        paused_count = 0
         for vhost, policies in by_vhost.items():
-            at_once = max(1, MATCHES_PER_YIELD // len(policies))
+            ranking, at_once = Ranking(policies), max(1, MATCHES_PER_YIELD // len(policies))
             matched: list[QueueRecord] = []
             for number, record in enumerate(list(self._core.metadata.topology.queues(vhost)), 1):
-                if any(policy.applies_to(record.type, record.name) for policy in policies):
+                if ranking.first_applying(record.type, record.name):
                     matched.append(record)
                 if len(matched) >= SYNC_BATCH_MAX:
-                    await self._sync_arguments(matched)
+                    paused_count += await self._sync_arguments(matched)
                     matched = []
                 elif number % at_once == 0:
                     await yield_to_loop()
-            await self._sync_arguments(matched)
+            paused_count += await self._sync_arguments(matched)
+        return paused_count
 
-    async def _sync_arguments(self, records: Sequence[QueueRecord]) -> None:
-        """Sync the effective arguments of queues to their shards.
+    async def _sync_arguments(self, records: Sequence[QueueRecord]) -> int:
+        """Sync the effective arguments of queues to their shards. Returns how many had no room for them.
 
         A shard that lacks a queue creates it now: another node's creation, with older arguments, may be on its way.
         """
-        await self.await_moves([record.uid for record in records])
+        admitted = [record for record in records if await self._admit_settings(record.uid)]
+        await self.await_moves([record.uid for record in admitted])
         by_group: dict[int, list[int]] = {}
-        for record in records:
+        for record in admitted:
             current = self._core.metadata.topology.queue_by_uid(record.uid) or record
             by_group.setdefault(current.group, []).append(record.uid)
         await asyncio.gather(*[self._sync_group(group, uids) for group, uids in by_group.items()])
+        return len(records) - len(admitted)
+
+    async def _admit_settings(self, uid: int) -> bool:
+        """False: there is no room, so the queue is left to the reconciler."""
+        while (record := self._core.metadata.topology.queue_by_uid(uid)) is not None:
+            if (verdict := self._core.loops.reconciler.admission.admit(record)) is not Verdict.UNMEASURED:
+                return verdict is Verdict.ADMITTED
+            await self.run(lambda task: task.sleep(TICK_MS))
+        return True
 
     async def _sync_group(self, group: int, uids: Sequence[int]) -> None:
         metadata = self._core.metadata
@@ -567,6 +587,14 @@ def _raise_if_refused(caller: Caller, text: str, reply: object) -> None:
     if isinstance(reply, AmqpError):
         logger.info("user %r was refused a change: %s: %s", caller.name, text[:TEXT_SIZE_MAX], reply.text)
         raise reply
+
+
+def _raise_if_paused(count: int) -> None:
+    if count:
+        raise ResourceError(
+            f"low on memory: the change is stored, but {count:,} of its queues keep their settings until there is "
+            f"room; {GROWTH.remedy}, or give the nodes more memory"
+        )
 
 
 def _no_op(request_id: int) -> changes.Parts:

@@ -107,7 +107,7 @@ def test_paused_backfills_count_as_what_a_purge_frees() -> None:
     for name in names:
         backlog.api.alone.declare(name)
         backlog.client.write(content(1, name, b"", headers={"x-deduplication-header": name}) * 2)
-    backlog.guard.set_headroom(NO_ROOM, [])
+    backlog.guard.set_headroom(Room(0, 1 << 20), [])  # the reserve has room for the queues' new settings
     before = Survey(backlog.api.core).finish().by_holder
     backlog.api("PUT", POLICY, {"pattern": "^q.", "definition": FAIR})
     backlog.api.alone.wait(200)

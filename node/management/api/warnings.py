@@ -42,10 +42,12 @@ async def report_effects(
 ) -> AsyncIterator[dict[str, Any] | None]:
     """For the block that makes the change. It gets the body of the response, if the caller wants one.
 
-    If the block succeeds, the headers and the log have the warnings.
+    If the block succeeds, the headers and the log have the warnings. Raises ResourceError before the block if the
+    queues have no room for their new settings.
     """
     has_body = request.params(EffectsParams).effects
     outcome = await find_outcome(request.view, request.node.stats, proposal)
+    request.node.changes.check_room(outcome.growth_bytes)
     yield outcome.show() if has_body else None
     for line in add_warnings(request, outcome):
         logger.warning("a change by user %r: %s", request.caller.name, line)

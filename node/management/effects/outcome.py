@@ -5,7 +5,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from node.broker.metadata.machine import MetadataMachine
+from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, Settings
+from node.control.settings_admission import growth_bytes
 from node.management.consequences import Consequence, find_consequences, show_consequences
 from node.management.effects.missing_exchanges import missing_in_arguments, missing_in_proposal
 from node.management.effects.overrides import Override, OverrideFinder
@@ -37,12 +39,16 @@ class Change(NamedTuple):
 
 @dataclass(slots=True)
 class Outcome:
-    """`matched`: how many queues and exchanges the change concerns, also those on which it has no effect."""
+    """Args:
+    matched: how many queues and exchanges the change concerns, also those on which it has no effect.
+    growth_bytes: the memory that its queues need for their new settings.
+    """
 
     matched: int = 0
     changed: list[Change] = field(default_factory=list)
     overridden: list[Override] = field(default_factory=list)
     warnings: list[Consequence] = field(default_factory=list)
+    growth_bytes: int = 0
 
     def show(self) -> dict[str, Any]:
         """In JSON. The lists are iterators."""
@@ -74,6 +80,8 @@ async def find_outcome(view: NodeView, stats: ClusterStats | None, proposal: Pro
             group.names.append(after.name)
         if profiles[0] != profiles[1]:
             pairs.append((before, after))
+            if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
+                outcome.growth_bytes += growth_bytes(before.settings, after.settings)
     outcome.changed = sorted(groups.values(), key=lambda each: -len(each.names))
     for override in finder.finish():
         outcome.overridden.append(override)

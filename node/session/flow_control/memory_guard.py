@@ -352,6 +352,10 @@ class MemoryGuard:
         share_bytes = account.available_bytes(is_urgent=is_urgent) // (account.nodes * ACCOUNTS_PER_ROOM)
         return max((share_bytes - max(account.unmeasured_bytes, 0)) // charge.size_bytes, 0)
 
+    def spare_bytes(self, charge: Charge) -> int:
+        """All that will be `available` by and by, if nothing else grows."""
+        return self._account(charge).available_bytes(is_urgent=False)
+
     def reserved(self, charge: Charge) -> int:
         """How many of them there may be in all when there is no room, so that work goes on."""
         account = self._account(charge)

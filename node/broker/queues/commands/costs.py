@@ -39,6 +39,9 @@ _UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
 _LANE_BYTES = 1536
 """A run may be the first of its priority. Most of this comes with the next checkpoint."""
+_FAIR_STATE_BYTES = 7 << 10
+_KEYED_STATE_BYTES = 4 << 10
+_UNIQUE_STATE_BYTES = 1 << 10
 FREE_LANES_MAX = 10
 """So many lanes take less than their queue was charged, so the usual priorities make no fanout costly."""
 
@@ -57,6 +60,14 @@ def run_bytes(settings: Settings) -> int:
     pushed_out_bytes = _DEAD_LETTER_BYTES * (settings.is_limited and settings.dead_letters)
     lane_bytes = _LANE_BYTES * (settings.priority_max > FREE_LANES_MAX or settings.has_quorum_priorities)
     return RUN_BYTES + key_bytes + lane_bytes + _UNIQUE_ID_BYTES * settings.is_unique + pushed_out_bytes
+
+
+def state_bytes(settings: Settings) -> int:
+    """What a queue with a message keeps for its settings, through a checkpoint, beyond what a plain one does."""
+    unique_bytes = _UNIQUE_STATE_BYTES if settings.is_unique else 0
+    if settings.is_fair:
+        return _FAIR_STATE_BYTES + unique_bytes
+    return (_KEYED_STATE_BYTES if settings.has_keys_or_throttles else 0) + unique_bytes
 
 
 def splits_runs(settings: Settings) -> bool:

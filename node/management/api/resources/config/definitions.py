@@ -98,6 +98,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     await _warn_of_lockout(request, plan)
     if params.dry_run:
         return plan.show()
+    request.node.changes.check_room(plan.outcome.growth_bytes)
     is_growth = any(step.section.name in MEMORY_CHARGED_SECTIONS for step in plan.steps)
     await request.require(await plan.version())
     text = f"definitions: {len(plan.steps)} entities"
