@@ -24,7 +24,7 @@ SEED_TESTS := tests/sim/test_seeds.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz bench proto proto-check \
+.PHONY: help install lock run test test-long kubernetes bounds check format lint types layers house sim mutants fuzz soak-memory bench proto proto-check \
 	golden golden-log reference page page-check page-check-offline pictures smoke integration examples site release wheel image compose helm clean
 
 help: ## show this list
@@ -120,6 +120,9 @@ mutants: install ## plant bugs in Raft and the queue machine; the simulator must
 fuzz: install ## feed codec, connections and nodes garbage, mostly coverage-guided, for SECONDS_MAX
 	$(PIP) install --quiet '.[fuzz]'
 	$(BIN)/python -m tests.fuzz --seconds $(SECONDS_MAX)
+
+soak-memory: install ## an hour of random loads from SEED on three nodes of 512 MiB under cgroup v2; ARGS="--minutes 10"
+	$(BIN)/python -m integration.soak --memory --seed $(SEED) $(ARGS)
 
 bench: install ## the benchmark; ARGS="--quick --against rabbitmq" and more, see docs/performance.md
 	$(BIN)/python -m bench $(ARGS)

@@ -6,6 +6,9 @@ no client has failed except around a fault. samples.csv grows during the run; cu
 
 With --churn, ten times as many clients come and go for 140 minutes, and so do users, vhosts, streams and subscriptions.
 There are no faults, because a restart would hide a leak. The memory of each node must reach a plateau.
+
+With --memory, three nodes of 512 MiB under cgroup v2 get an hour of random loads that push them to their alarms. It
+fails on a kill, on a lost message, and on an alarm that its own advice does not end. journal.txt grows during the run.
 """
 
 import argparse
@@ -26,16 +29,23 @@ from bench import machine
 from bench.clusters import SCRATCH
 from bench.tables import plain
 from integration.backup import commands
+from integration.cgroups.container import has_cgroup_v2
+from integration.cgroups.guest import run_in_guest
 from integration.harness import HOST, READY_S_MAX, wait_for
 from integration.soak import churn, faults, flows, mqtt_churn, name_churn, plateau, report, samples
 from integration.soak.client import TIMEOUT_S, Refused
 from integration.soak.curves import MIB, draw
+from integration.soak.memory.run import Plan, run_memory_soak
+from integration.soak.memory.scenes import SCENES
 from integration.soak.sites import Primary, Site, port, succeed, two_sites
 from integration.soak.tally import CREATED
 
 USUAL = {"minutes": 90, "rate": 20, "pace": 2}
 CHURN = {"minutes": 140, "rate": 1, "pace": 20}
 """Only the second half is judged, and CPython enlarges its table of interned strings just after minute 60."""
+MEMORY = {"minutes": 60, "to": Path("bench/results/soak-memory")}
+OVERTIME_S_MAX = 3600
+"""A guest is ended if the last scene of --memory takes so much longer."""
 NAMES_PACE_SHARE = 0.05
 """Of the pace, for each scenario of `name_churn`."""
 CROWD_S = 7
@@ -230,19 +240,41 @@ def _join(futures: list[Future[None]]) -> None:
         future.result()
 
 
-def main() -> int:
+def _parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m integration.soak", description=__doc__)
-    parser.add_argument("--churn", action="store_true", help="ten times the churn, and no faults")
-    parser.add_argument("--minutes", type=float, help="how long (90; with --churn 140)")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--churn", action="store_true", help="ten times the churn, and no faults")
+    kind.add_argument("--memory", action="store_true", help="random loads on nodes in small containers")
+    parser.add_argument("--seed", type=int, default=1, help="with --memory: it draws the loads (1)")
+    parser.add_argument(
+        "--scenes", nargs="+", choices=SCENES, default=[*SCENES], help="with --memory: only these"
+    )
+    parser.add_argument("--minutes", type=float, help="how long (90; with --churn 140; with --memory 60)")
     parser.add_argument("--fault-minutes", type=float, default=10 / 3, help="between two faults (3.3)")
     parser.add_argument("--rate", type=float, help="messages a second of each of six flows (20; 1)")
     parser.add_argument("--pace", type=float, help="passing clients a second of AMQP, and of MQTT (2; 20)")
     parser.add_argument("--to", type=Path, default=Path("bench/results/soak"), help="folder for the results")
-    parser.set_defaults(**(CHURN if parser.parse_args().churn else USUAL))
-    options = parser.parse_args()
+    chosen = parser.parse_args()
+    parser.set_defaults(**(MEMORY if chosen.memory else CHURN if chosen.churn else USUAL))
+    return parser.parse_args()
+
+
+def _soak_memory(options: argparse.Namespace) -> int:
+    seconds = 60 * options.minutes
+    if has_cgroup_v2():
+        return run_memory_soak(Plan(options.seed, seconds, options.scenes), options.to)
+    print(f"commit {machine.describe()['commit']}, in a guest; the results are in {options.to}", flush=True)
+    command = [sys.executable, "-m", "integration.soak", *sys.argv[1:]]
+    return run_in_guest(command, timeout_s=seconds + OVERTIME_S_MAX, writable=[options.to])
+
+
+def main() -> int:
+    options = _parse_options()
     # The clusters must also be stopped on SIGTERM.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     options.to.mkdir(parents=True, exist_ok=True)
+    if options.memory:
+        return _soak_memory(options)
     about, directory = machine.describe(), Path(tempfile.mkdtemp(prefix="warren-soak-", dir=SCRATCH))
     print(f"commit {about['commit']}, {about['cores']} cores, {about['processor']}", flush=True)
     print(f"data and logs are in {directory}, and stay there after a failure", flush=True)

@@ -8,7 +8,7 @@ import shutil
 import time
 from collections.abc import Callable, Iterator
 
-from integration.harness import Node
+from integration.harness import Cluster, Node
 from integration.soak.sites import Primary
 
 LASTS_S = 15
@@ -39,7 +39,7 @@ def restart(_: Primary, node: Node) -> None:
     node.start()
 
 
-def lose_disk(_: Primary, node: Node) -> None:
+def lose_disk(_: Cluster, node: Node) -> None:
     node.kill()
     shutil.rmtree(node.home / "data")
     node.start()

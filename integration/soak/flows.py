@@ -6,6 +6,7 @@ A client that fails, or hears nothing, goes on at the next node. A publisher sen
 import contextlib
 import itertools
 import socket
+import ssl
 import struct
 import time
 from collections.abc import Callable, Iterator
@@ -14,7 +15,7 @@ from functools import partial
 
 from integration.harness import HOST, Node
 from integration.soak.sites import port
-from tests.contract.driver import Done, Driver, Event, Login, Message
+from tests.contract.driver import Done, Driver, Event, Login, Message, Notice
 from tests.contract.drivers import amqp091, amqp10, mqtt, stomp, stream
 from tests.protocols.stream import frames
 
@@ -83,6 +84,9 @@ class Flow:
     topic: str
     sink_topic: str
     nodes: list[Node]
+    silence_s: float = SILENCE_S
+    trust: ssl.SSLContext | None = None
+    """With it, the clients use TLS."""
     is_publishing: bool = True
     is_consuming: bool = True
     is_subscribed: bool = False
@@ -114,7 +118,7 @@ class Flow:
 
     def _publish(self, period_s: float, node: Node) -> None:
         driver = PUBLISHERS[self.source]()
-        with _connected(driver, port(node, self.source), f"to-{self.topic}") as events:
+        with self._connected(driver, node, self.source, f"to-{self.topic}") as events:
             for _ in range(MESSAGES_MAX):
                 if not self.is_publishing:
                     return
@@ -128,7 +132,7 @@ class Flow:
 
     def _consume(self, node: Node) -> None:
         driver = self.new_consumer()
-        with _connected(driver, port(node, self.sink), f"from-{self.topic}") as events:
+        with self._connected(driver, node, self.sink, f"from-{self.topic}") as events:
             driver.subscribe(self.sink_topic)
             for event in itertools.islice(events, MESSAGES_MAX):
                 self.is_subscribed = True
@@ -146,16 +150,19 @@ class Flow:
             self.received.add(number)
             self.latencies.append((time.monotonic(), time.monotonic() - sent_s))
 
-
-@contextlib.contextmanager
-def _connected(driver: Driver, at: int, name: str) -> Iterator[Iterator[Event]]:
-    """Log in, and give the events that follow."""
-    with socket.create_connection((HOST, at), SILENCE_S) as connection:
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        driver.connect(Login("guest", "guest", "/", name))
-        events = _events(driver, connection)
-        next(events)
-        yield events
+    @contextlib.contextmanager
+    def _connected(self, driver: Driver, node: Node, protocol: str, name: str) -> Iterator[Iterator[Event]]:
+        """Log in, and give the events that follow."""
+        at = port(node, protocol, is_tls=self.trust is not None)
+        connection = socket.create_connection((HOST, at), self.silence_s)
+        if self.trust is not None:
+            connection = self.trust.wrap_socket(connection, server_hostname=HOST)
+        with connection:
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            driver.connect(Login("guest", "guest", "/", name))
+            events = _events(driver, connection)
+            next(events)
+            yield events
 
 
 def _events(driver: Driver, connection: socket.socket) -> Iterator[Event]:
@@ -165,6 +172,8 @@ def _events(driver: Driver, connection: socket.socket) -> Iterator[Event]:
         if not (data := connection.recv(1 << 16)):
             raise Interrupted
         for event in driver.receive(data):
+            if isinstance(event, Notice) and event.code == "connection.blocked":
+                continue
             if not isinstance(event, Done | Message):
                 raise Interrupted
             yield event
