@@ -31,6 +31,7 @@ class Holder(StrEnum):
 
     QUEUES = auto()
     MESSAGE_INDEX = auto()
+    EXCLUSIVE_MESSAGES = auto()
     DELAYED_MESSAGES = auto()
     DEAD_LETTERS = auto()
     ACKED_MESSAGES = auto()

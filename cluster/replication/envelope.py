@@ -217,6 +217,14 @@ class PublishLimit(NamedTuple):
     bytes_per_s: int
 
 
+class QueueHolds(NamedTuple):
+    """The queues of `leader` whose publishers must wait (node/control/publisher_holds.py). A relay passes it on."""
+
+    leader: int
+    receiver: int
+    uids: tuple[int, ...]
+
+
 class ColocatedBytes(NamedTuple):
     """Each a uid, and the bytes of its colocation group in this shard (node/control/queue_moves/gathering.py)."""
 
@@ -372,6 +380,7 @@ PeerMessage = (
     | FlowSubscription
     | UnreadReport
     | PublishLimit
+    | QueueHolds
     | ColocatedBytes
     | StoredBytes
     | UsageReport

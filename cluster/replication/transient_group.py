@@ -6,7 +6,7 @@ carries the replies of the machine. While the link between two nodes is broken, 
 """
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from cluster.cluster_time import LogTime
@@ -21,6 +21,8 @@ TURN_BYTES_MAX = 8 * 1024 * 1024
 """Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
 DIRTY_ENTRIES_MAX = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
+ENTRY_BYTES = 320
+"""The memory of an entry beside its data, with its places in `entries` and in the machine's counts."""
 
 _BATCH = EntryKind.BATCH  # enum attribute access is slow
 _new_tuple = tuple.__new__  # makes a named tuple in a third of the time
@@ -38,6 +40,8 @@ class TransientGroup:
         time: of the group. Its queues go by this time.
         dirty: there is something to do in a turn.
         entries: by index, all entries of this turn and all that have a live message.
+        on_growth: see `report_growth`.
+        is_full: the node has no memory for the batches of others. They are dropped, so their senders repeat them.
         is_mid_apply: the budget of a turn has ended within an entry (steps.py).
         received: the batches of other nodes that are not applied yet, each with its sender.
     """
@@ -55,6 +59,9 @@ class TransientGroup:
         self.machine = machine
         self.dirty = False
         self.entries: dict[int, Entry] = {}
+        self._data_bytes = self._reported_data_bytes = 0  # of `entries`, and from which on growth is reported
+        self.on_growth: Callable[[], None] = lambda: None
+        self.is_full = False
         self._origins = Origins()
         self._index = self._rows_discarded_index = 0
         self.fresh: list[int] = []  # entries that were applied in this turn
@@ -83,6 +90,15 @@ class TransientGroup:
     def is_busy(self) -> bool:
         return self.dirty
 
+    @property
+    def memory_bytes(self) -> int:
+        """Of `entries`, which are the only place of their messages."""
+        return self._data_bytes + ENTRY_BYTES * len(self.entries)
+
+    def report_growth(self, more_bytes: int) -> None:
+        """Have `on_growth` called at the end of each turn in which the entries have so much more data than now."""
+        self._reported_data_bytes = self._data_bytes + more_bytes
+
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         size = 0
         for part in parts:
@@ -107,8 +123,9 @@ class TransientGroup:
 
     def receive_batch(self, sender: int, batch: Batch) -> None:
         """Take a batch of another node's pipeline, which that node or a relay has sent."""
-        self.received.append((sender, batch))
-        self.dirty = True
+        if not self.is_full:
+            self.received.append((sender, batch))
+            self.dirty = True
 
     def repeat_reply(self, node: int) -> None:
         """A link to the peer is new. The last reply may be lost, and the peer's pipeline would wait for its resend."""
@@ -192,6 +209,7 @@ class TransientGroup:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
         self.entries[self._index] = _new_tuple(Entry, (self._index, 0, _BATCH, ts, data))
+        self._data_bytes += len(data)
         self.fresh.append(self._index)
         return self.machine.apply_in_steps(ApplyContext(self._index, ts, node), data, offset)
 
@@ -203,9 +221,12 @@ class TransientGroup:
             self.machine.count_more()
         live = self.machine.live()
         for index in (*self.fresh, *self.machine.take_dead()):
-            if index not in live:
-                self.entries.pop(index, None)
+            if index not in live and index in self.entries:
+                self._data_bytes -= len(self.entries[index].data)
+                del self.entries[index]
         self.fresh.clear()
+        if self._data_bytes > self._reported_data_bytes:
+            self.on_growth()
         if self._index - self._rows_discarded_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
             self._discard_changed_rows()
 

@@ -213,7 +213,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class PeerMessage(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "publish_limit", "colocated_bytes", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report", "disk_report")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "publish_limit", "colocated_bytes", "queue_holds", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report", "disk_report")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -235,6 +235,7 @@ class PeerMessage(_message.Message):
     UNREAD_REPORT_FIELD_NUMBER: _ClassVar[int]
     PUBLISH_LIMIT_FIELD_NUMBER: _ClassVar[int]
     COLOCATED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_HOLDS_FIELD_NUMBER: _ClassVar[int]
     RECORDS_REQUEST_FIELD_NUMBER: _ClassVar[int]
     RECORDS_REPLY_FIELD_NUMBER: _ClassVar[int]
     FLOWS_FIELD_NUMBER: _ClassVar[int]
@@ -264,6 +265,7 @@ class PeerMessage(_message.Message):
     unread_report: UnreadReport
     publish_limit: PublishLimit
     colocated_bytes: ColocatedBytes
+    queue_holds: QueueHolds
     records_request: RecordsRequest
     records_reply: RecordsReply
     flows: Flows
@@ -272,7 +274,7 @@ class PeerMessage(_message.Message):
     usage_report: UsageReport
     memory_report: MemoryReport
     disk_report: DiskReport
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., publish_limit: _Optional[_Union[PublishLimit, _Mapping]] = ..., colocated_bytes: _Optional[_Union[ColocatedBytes, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ..., disk_report: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., publish_limit: _Optional[_Union[PublishLimit, _Mapping]] = ..., colocated_bytes: _Optional[_Union[ColocatedBytes, _Mapping]] = ..., queue_holds: _Optional[_Union[QueueHolds, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ..., disk_report: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
 
 class RelayStatus(_message.Message):
     __slots__ = ("group", "meta", "revision", "epoch", "sent")
@@ -367,6 +369,16 @@ class PublishLimit(_message.Message):
     uid: int
     bytes_per_s: int
     def __init__(self, group: _Optional[int] = ..., uid: _Optional[int] = ..., bytes_per_s: _Optional[int] = ...) -> None: ...
+
+class QueueHolds(_message.Message):
+    __slots__ = ("leader", "receiver", "uids")
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    RECEIVER_FIELD_NUMBER: _ClassVar[int]
+    UIDS_FIELD_NUMBER: _ClassVar[int]
+    leader: int
+    receiver: int
+    uids: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, leader: _Optional[int] = ..., receiver: _Optional[int] = ..., uids: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class ColocatedBytes(_message.Message):
     __slots__ = ("group", "counts")

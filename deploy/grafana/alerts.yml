@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|scrub|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|scrub|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -66,6 +66,14 @@ groups:
         annotations:
           summary: "dead letters wait for a target that is missing, full or away"
           description: "`warren status` names the queue, and says what to do."
+
+      - alert: WarrenSubscriberIsSlow
+        expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"slow_subscriber"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "the backlog of an exclusive queue holds up its publishers"
+          description: "`warren status` names the queue and its connection, and says what to do."
 
       - alert: WarrenScrubNeedsAttention
         expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"scrub"}) > 0

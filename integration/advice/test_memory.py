@@ -20,27 +20,58 @@ pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore:BlockingConne
 ODD = "-it's `$(odd)` *"
 MANY, FEW, LISTABLE = 3_000, 3, 150
 PATCH = f"""
-import pathlib, sys
+import contextlib, pathlib, sys
+from cluster.replication import compactor
 from node.management import memory_holders
 from node.management.api.resources.topology import streams
+from node.management.api.server import Api, _is_look
 from node.system.memory_alarm import MemoryAlarm
 
 file, surveys, limits, measure = pathlib.Path(sys.argv[-1]).with_name("short-holder"), [], {{}}, MemoryAlarm.poll
 memory_holders.LISTED_HOLDERS_MAX = memory_holders.LISTED_SIZE_RATIO_MAX = 1 << 30
 streams.LISTABLE_NAMES_MIN, streams.ROW_MEMORY_BYTES = {LISTABLE}, 1 << 60
+compactor.IDLE_CHECKPOINT_BYTES_MIN = 1  # what may wait for a checkpoint is as much smaller as the holders are
 memory_holders.MemoryHolders.start = lambda self: surveys.append(self)
+
+saving, ended, handle = set(), set(), Api._call_handler
+
+def has_checkpoint(holder):
+    compactors = [each.compactor for each in surveys[0]._view._core.host.groups.values()]
+    if holder not in saving:
+        saving.add(holder)
+        for each in compactors:
+            each.request_checkpoint()
+    return not any(each._is_checkpoint_requested or each.is_writing for each in compactors)
+
+def shortage(holder):
+    surveys[0].present()
+    held = sum(each.bytes for each in surveys[0].last.holders if each.holder == holder)
+    if held > limits.setdefault(holder, held * 2 // 3):
+        return f"{{held}} bytes are held"
+    ended.add(holder)
+
+def named_holder():
+    with contextlib.suppress(FileNotFoundError):
+        return file.read_text()
 
 def poll(self):
     measure(self)
-    if file.exists():
-        surveys[0].present()
-        held = sum(each.bytes for each in surveys[0].last.holders if each.holder == file.read_text())
-        if held > limits.setdefault(file.read_text(), held * 2 // 3):
-            return f"{{held}} bytes are held"
+    if (holder := named_holder()) and (holder in limits or has_checkpoint(holder)):
+        return shortage(holder)
 
-MemoryAlarm.poll = poll
+def call_handler(self, resource, request):
+    if not _is_look(resource, request) and (holder := named_holder()) in limits:
+        has_stayed = shortage(holder) and holder not in ended
+        with file.with_name("alarm-at-changes").open("a") as notes:
+            print("on" if has_stayed else "over", file=notes)
+    return handle(self, resource, request)
+
+MemoryAlarm.poll, Api._call_handler = poll, call_handler
 """
 """A node whose alarm begins when a file names a holder, and ends when a third of that is freed. It lists all holders.
+
+The alarm begins only after a checkpoint, or that might free what the command should. Just before the node handles a
+change, it measures again, and notes whether the alarm has lasted until then.
 
 It takes millions of messages to outweigh the program itself. integration/limits/ has the alarm at a real limit.
 """
@@ -56,15 +87,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClusterInUse]:
 
 @contextmanager
 def alarm_about(operator: Operator, holder: Holder) -> Iterator[str]:
-    """Yield the text of the alarm. After the block, it must end."""
+    """Yield the text of the alarm. It must stay until the first change of the block begins, and then end."""
     file = operator.cluster.node.file.with_name("short-holder")
+    at_changes = file.with_name("alarm-at-changes")
+    at_changes.write_text("")
     file.with_suffix(".new").write_text(holder)
     file.with_suffix(".new").rename(file)
     try:
         yield operator.await_alarm("memory", having="most is held by")
         operator.await_end("memory")
-        log = operator.cluster.node.log().rpartition("alarm memory:")[2]
-        assert " changes: " in log.partition("alarm memory is over")[0], "it has ended without the command"
+        assert at_changes.read_text().startswith("on"), "it has ended without the command"
     finally:
         file.unlink()
 
@@ -86,8 +118,6 @@ def fill(cluster: ClusterInUse, name: str, arguments: dict[str, object], header:
                     if method.delivery_tag == count:
                         break
                 channel.tx_commit()
-    cluster.node.stop()
-    cluster.restart(cluster.node)  # or a checkpoint might free what the command should
     return name
 
 
@@ -207,6 +237,24 @@ def test_connections(operator: Operator) -> None:
             with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
                 unused.sleep(READY_S_MAX)
         neighbour.queue_declare("backlog", passive=True)
+
+
+@follows("node/management/alarms/backlogs.py: connections close {}")
+def test_messages_in_exclusive_queues(operator: Operator) -> None:
+    with operator.cluster.channel() as neighbour:
+        stalled = pika.BlockingConnection(pika.URLParameters(operator.cluster.node.url))
+        for channel, queue, count in ((stalled.channel(), "stalled", 100), (neighbour, "live", FEW)):
+            channel.queue_declare(queue, exclusive=True)
+            for _ in range(count):
+                neighbour.basic_publish("", queue, bytes(10_000))
+        with alarm_about(operator, Holder.EXCLUSIVE_MESSAGES) as text:
+            assert "in queue 'stalled'" in text
+            operator.follow(
+                text.partition("or drop them by closing")[2].partition(";")[0], "connections close"
+            )
+        with pytest.raises(pika.exceptions.ConnectionClosedByBroker):
+            stalled.sleep(READY_S_MAX)
+        assert neighbour.queue_declare("live", passive=True).method.message_count == FEW
 
 
 @follows("node/management/memory_holders.py: links pause {}")

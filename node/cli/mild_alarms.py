@@ -2,5 +2,6 @@
 
 MILD_ALARMS = (
     "dead_letters", "dedup_window", "few_replicas", "internal_error", "link_stalled", "move_stuck",
-    "no_seeds", "placement", "retired", "scrub", "sessions_evicted", "standby_behind", "time", "work_paused",
+    "no_seeds", "placement", "retired", "scrub", "sessions_evicted", "slow_subscriber", "standby_behind",
+    "time", "work_paused",
 )  # fmt: skip

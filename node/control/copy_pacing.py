@@ -117,10 +117,7 @@ class CopyPacing:
         }
 
     def _on_publish_limit(self, _node: int, limit: PublishLimit) -> None:
-        if limit.bytes_per_s:
-            self._publish_limits.renew(limit.group, limit.uid, limit.bytes_per_s, self._host.clock.now_ms)
-        else:  # see publisher_holds.py
-            self._context.router.hold_publishers(limit.uid)
+        self._publish_limits.renew(limit.group, limit.uid, limit.bytes_per_s, self._host.clock.now_ms)
         self._host.idle_mode.note_activity()
 
     def _report_throttling(self, copy: CopyKey) -> None:

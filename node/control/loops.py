@@ -57,6 +57,7 @@ class ControlLoops:
         self.usage_reports = UsageReports(host, shards, disk)
         self.reconciler = Reconciler(host.directory, metadata, queues, self.auditor, context.memory)
         self.leader_tasks = LeaderTaskRunner(host, queues, self.reconciler, context, self.changed_groups)
+        self.publisher_holds = PublisherHolds(host, queues, context)
         self.name_eviction = NameEviction(context, shards, self.auditor)
         self.retiring = RetirementController(frontend, host.handles)
         self._quotas = StorageQuotas(host, context, queues)
@@ -72,7 +73,7 @@ class ControlLoops:
             self.hollower,
             QueueFlows(host, frontend, queues, changed=self.changed_groups),
             self.leader_tasks,
-            PublisherHolds(host, queues, frontend.context.router),
+            self.publisher_holds,
             self._quotas,
             _Passes(self, host.idle_mode),
             self.placement,

@@ -60,6 +60,10 @@ class Survey:
         self._exact_worklist: deque[tuple[Any, Holder, float]] = deque()
         self._sampled_worklist: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
 
+    def pass_over(self, counted: object) -> None:
+        """Leave out an object whose memory the caller adds to `sizes`."""
+        self._seen.add(id(counted))
+
     def steps(self) -> Iterator[None]:
         """`sizes` is complete after the last one."""
         strata = yield from _group_for_sampling(self._sessions)

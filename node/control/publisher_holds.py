@@ -1,39 +1,87 @@
-"""Tells all nodes to hold up the publishers of the queues whose waiting dead letters are at their bound."""
+"""Tells all nodes which queues must hold up their publishers (node/session/publishing/held_queues.py).
+
+These are the queues whose waiting dead letters are at their bound, and the transient ones whose backlog is.
+"""
 
 from collections.abc import Mapping
+from typing import Final
 
 from cluster.multiraft.host import Host
-from cluster.replication.envelope import PublishLimit
+from cluster.replication.envelope import QueueHolds
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.transient import TransientQueueMachine
+from node.broker.version import Capability
+from node.control.exclusive_backlogs import ExclusiveBacklogs
+from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
 from node.session.publishing.held_queues import HOLD_MS
-from node.session.publishing.router import Router
 
-RENEW_MS = HOLD_MS // 8
+RENEW_MS: Final = HOLD_MS // 8
 
 
 class PublisherHolds(ControlLoop):
-    """Acts for the groups that this node leads. A hold travels as a `PublishLimit` of 0 bytes."""
+    """Announces the holds of the groups that this node leads, and follows those of all nodes."""
 
-    def __init__(self, host: Host, queues: Mapping[int, QueueMachine], router: Router) -> None:
+    def __init__(self, host: Host, queues: Mapping[int, QueueMachine], context: SessionContext) -> None:
         self._host = host
         self._queues = queues
-        self._router = router
+        self._context = context
+        self._held = context.router.held
+        self._for_letters: set[int] = set()
+        self._announced: set[int] = set()
         self._due_ms = 0
+        own = host.transients.own
+        transient = queues[own.id]
+        assert isinstance(transient, TransientQueueMachine)
+        self.backlogs = ExclusiveBacklogs(own, transient, context.memory)
+        own.on_growth = self._on_growth
+        host.messenger.on(QueueHolds, self._receive)
 
     def tick(self) -> bool:
-        now_ms = self._host.clock.now_ms
+        now_ms, pressure = self._host.clock.now_ms, self._context.pressure
         if now_ms >= self._due_ms:
             self._due_ms = now_ms + RENEW_MS
-            for group, machine in self._queues.items():
-                if machine.with_waiting_letters and self._host.directory[group].leads:
-                    for uid in filter(machine.holds_up_publishers, machine.with_waiting_letters):
-                        self._announce(group, uid)
-            if self._router.held:
-                self._router.held.expire(now_ms)
-        return bool(self._router.held)
+            self._for_letters = {
+                uid
+                for group, machine in self._queues.items()
+                if machine.with_waiting_letters and self._host.directory[group].leads
+                for uid in filter(machine.holds_up_publishers, machine.with_waiting_letters)
+            }
+            self.backlogs.review()
+            if self._announced or self._for_letters or self.backlogs.held:
+                self._announce()
+            self._held.expire(now_ms)
+        if pressure.held_up and pressure.end_holds(self._held, now_ms):
+            self._context.moves.ended.fire()
+        return bool(self._held or pressure.held_up)
 
-    def _announce(self, group: int, uid: int) -> None:
-        self._router.hold_publishers(uid)
-        for node in self._host.health.detector.contacts:
-            self._host.messenger.send(node, PublishLimit(group, uid, 0))
+    def _on_growth(self) -> None:
+        """A tick would be too late: until then, publishers can bring more than the node has left."""
+        self.backlogs.review()
+        if not self._announced.issuperset(self.backlogs.held):
+            self._announce()
+
+    def _announce(self) -> None:
+        node, detector = self._context.node, self._host.health.detector
+        self._announced = self._for_letters.union(self.backlogs.held)
+        records = filter(None, map(node.metadata.topology.queue_by_uid, self.backlogs.held))
+        owners = [each.owner.session for each in records if each.owner is not None]
+        self._held.set_owners(owners, self.backlogs.owner_allowance_bytes)
+        uids = tuple(sorted(self._announced))
+        self._follow(node.node_id, uids)
+        if node.metadata.version < Capability.QUEUE_HOLDS:
+            return
+        for peer in self._host.peers:
+            # Messages for a transient queue go round a broken link, so its hold must do that too.
+            if via := peer if peer in detector.contacts else detector.find_relay_to(peer):
+                self._host.messenger.send(via, QueueHolds(node.node_id, peer, uids))
+
+    def _receive(self, _node: int, holds: QueueHolds) -> None:
+        if holds.receiver == self._context.node.node_id:
+            self._follow(holds.leader, holds.uids)
+        else:
+            self._host.messenger.send(holds.receiver, holds)
+
+    def _follow(self, leader: int, uids: tuple[int, ...]) -> None:
+        self._context.router.hold_publishers(leader, uids)
+        self._host.idle_mode.note_activity()

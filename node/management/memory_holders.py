@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 from cluster.types import Query
 from node.command_line import warren_command
 from node.control.memory_survey import Survey
+from node.management.alarms import backlogs
 from node.management.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
 from node.management.view.node import NodeView
@@ -35,6 +36,7 @@ WAIT_S_MAX: Final = 0.5
 LABELS_AND_ADVICE: Final = {
     Holder.QUEUES: ("queues", "delete unused queues"),
     Holder.MESSAGE_INDEX: ("the index of messages", "consume or purge messages, or truncate streams"),
+    Holder.EXCLUSIVE_MESSAGES: ("messages in exclusive queues", backlogs.GENERAL_REMEDY),
     Holder.DELAYED_MESSAGES: (
         "delayed messages and retries",
         "wait until they are due, or delete them",
@@ -120,6 +122,12 @@ GENERAL_ADVICE: Final = (
 
 LinkRows = Callable[[], Iterable[Mapping[str, Any]]]
 """Returns the links of this process, as in `/api/links`."""
+SubscriberRemedy = Callable[[], Text]
+"""Returns what frees the exclusive queue that has most."""
+
+
+def _any_subscriber() -> Text:
+    return Text(backlogs.GENERAL_REMEDY)
 
 
 class MemoryUse(Query, about="memory"):
@@ -145,8 +153,10 @@ class HolderUsage(NamedTuple):
         text += f", {self.queue_bytes * 100 // self.bytes} % of it in "
         return text + mention("queue", where, vhost=self.vhost, name=self.queue) + ")"
 
-    def remedy(self, links: LinkRows) -> Text:
+    def remedy(self, links: LinkRows, subscriber: SubscriberRemedy = _any_subscriber) -> Text:
         """Like `advice`, which any reader may see, but with the command for the queue or link that holds most."""
+        if self.holder is Holder.EXCLUSIVE_MESSAGES:
+            return subscriber()
         if (command := _COMMANDS.get(self.holder)) is None:
             return Text(self.advice)
         kind, vhost, name = "queue", self.vhost, self.queue
@@ -183,8 +193,12 @@ class MemoryStatus(NamedTuple):
             if each.bytes * LISTED_SIZE_RATIO_MAX >= self.holders[0].bytes
         ]
 
-    def alarm(self, shortage: str, links: LinkRows = tuple) -> Finding:
-        return Finding(f"{shortage}; most is held by " + self.holders_text() + ";", self.advice(links))
+    def alarm(
+        self, shortage: str, links: LinkRows = tuple, subscriber: SubscriberRemedy = _any_subscriber
+    ) -> Finding:
+        return Finding(
+            f"{shortage}; most is held by " + self.holders_text() + ";", self.advice(links, subscriber)
+        )
 
     def holders_text(self) -> Text:
         """It follows "most is held by"."""
@@ -194,8 +208,8 @@ class MemoryStatus(NamedTuple):
         )
         return join_with_commas([each.describe() for each in self.largest]) + f"; {rest}"
 
-    def advice(self, links: LinkRows = tuple) -> Text:
-        advice: list[Text | str] = [each.remedy(links) for each in self.largest]
+    def advice(self, links: LinkRows = tuple, subscriber: SubscriberRemedy = _any_subscriber) -> Text:
+        advice: list[Text | str] = [each.remedy(links, subscriber) for each in self.largest]
         if self.unexplained_bytes > self.holders[0].bytes:
             advice.append("restart the node to free what is unexplained")
         if self.freed_bytes > self.holders[0].bytes:
@@ -283,7 +297,11 @@ class MemoryHolders:
         if self.last is None:
             problem = f"{shortage}; the node is still counting what holds it, see `warren status --all`;"
             return Finding(problem, GENERAL_ADVICE)
-        return self.last.alarm(shortage, self._links)
+        return self.last.alarm(shortage, self._links, self._subscriber_remedy)
+
+    def _subscriber_remedy(self) -> Text:
+        _, uid = self._view.exclusive_backlogs.heaviest()
+        return backlogs.remedy_for(self._view, uid)
 
     def recent(self) -> Text:
         """What holds most, by the last survey."""
@@ -330,6 +348,11 @@ def begin_survey(view: NodeView, root: object) -> Survey:
     survey = Survey(root, view.clients.sessions())
     survey.sizes.add(Holder.OUTPUT, view.clients.unread_bytes)  # the event loop has it
     survey.sizes.measure(Holder.QUEUES, *view.queues.values())  # no sample may leave one out
+    exclusive = view.exclusive_backlogs
+    heaviest_bytes, uid = exclusive.heaviest()
+    survey.pass_over(exclusive.entries)
+    survey.sizes.add(Holder.EXCLUSIVE_MESSAGES, heaviest_bytes, uid=uid)
+    survey.sizes.add(Holder.EXCLUSIVE_MESSAGES, exclusive.size_bytes - heaviest_bytes)
     return survey
 
 

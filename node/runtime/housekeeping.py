@@ -48,9 +48,8 @@ class Housekeeping:
         levels = self.core.metadata.parameters.get("", "", logs.LEVELS_PARAMETER)
         self.resources.levels.follow(levels.value if levels is not None else {})
         self.listener.poll()
-        self._heap_trimmer.poll(
-            frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes + tls.held_bytes
-        )
+        client_bytes = frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes
+        self._heap_trimmer.poll(client_bytes + tls.held_bytes + self.core.host.transients.own.memory_bytes)
         self._skipped_intervals = (
             (self._skipped_intervals + 1) % IDLE_INTERVALS_PER_CHECK if idle_mode.is_deep else 0
         )

@@ -132,6 +132,9 @@ def _of_messages() -> Iterator[Remedy]:
         "raise x-key-delivery-rate",
         _change("q", "x-key-delivery-rate", "2/D"),
     )
+    yield Remedy(
+        Holder.EXCLUSIVE_MESSAGES, "backlog", _fill_exclusive_queue, "close these connections", _close
+    )
     yield Remedy(Holder.UNACKED_MESSAGES, "fair queue", partial(_consume, **FAIR), "close", _close)
     yield Remedy(
         Holder.DEDUP_IDS,
@@ -242,6 +245,13 @@ def _dead_letters(site: Site) -> None:
         "dead_letter_strategy": "at-least-once",
     }
     _consume(site, **route, **FAIR).send(1, m.BasicNack(MESSAGES, multiple=True, requeue=False))
+
+
+def _fill_exclusive_queue(site: Site) -> None:
+    client = site.here.client()
+    site.call(client, m.QueueDeclare(queue="mine", exclusive=True))
+    for _ in range(THINGS):
+        client.publish("mine", bytes(1_000))
 
 
 def _append(site: Site) -> None:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health
-from node.management.alarms import availability, clients, members, replicas
+from node.management.alarms import availability, backlogs, clients, members, replicas
 from node.management.alarms.context import AlarmContext
 from node.management.finding import Finding
 from node.management.interfaces import AlarmStatus
@@ -75,6 +75,7 @@ ALARMS: Final = (
     Alarm("memory", Severity.CRITICAL, clients.check_partial_messages, is_fallback=True),
     Alarm("work_paused", Severity.WARNING, clients.check_paused_jobs),
     Alarm("dead_letters", Severity.WARNING, clients.check_waiting_letters),
+    Alarm("slow_subscriber", Severity.WARNING, backlogs.check_slow_subscribers),
     Alarm("clock", Severity.CRITICAL, replicas.check_clock),
     Alarm("time", Severity.INFO, replicas.check_log_times),
     Alarm("move_stuck", Severity.WARNING, members.check_moves),

@@ -19,11 +19,14 @@ because its acks may end the block. That takes from the first half of the same a
 
 A client of the HTTP API publishes one message, so to block it would only keep its answer back. During an alarm its
 message takes from the allowance too.
+
+A message for a queue that holds up its publishers may wait for ever. So its client is blocked after a few more, and
+what waits with it is added to the node's budget: otherwise a few such clients would leave nothing for the others.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Container, Mapping
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
@@ -35,6 +38,19 @@ NEWCOMER_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
 MESSAGE_COST_BYTES: Final = 2 << 10
 """About the most that a message takes in a node: as a retained one, or in queues that need no admission."""
+HELD_UP_BYTES_MAX: Final = 64 << 10
+"""A client that is held up is read on until so much waits, so that its other channels and its acks go on."""
+HELD_UP_MS: Final = 1_000
+"""A message that still waits is routed again within this time."""
+HELD_UP_REASON: Final = "a queue that it publishes to has too many messages waiting"
+
+
+class _HeldUp(NamedTuple):
+    """A client with `size_bytes` pending, whose message has met the hold of a queue."""
+
+    uid: int
+    size_bytes: int
+    until_ms: int
 
 
 @dataclass(slots=True)
@@ -56,6 +72,7 @@ class BackPressure:
         submitted: the node's budget, and who holds it. A client is recorded only while more than half of it is taken,
             so that this costs nothing as long as the groups keep up. `pending_bytes` has all bytes.
         blocks: the alarm and the full vhosts. Without any, `charge` of no bytes only counts for the publish rate.
+        held_up: the clients that wait for a queue which holds up its publishers.
         on_room: if it is set, it is called whenever the budget has more room.
     """
 
@@ -63,10 +80,13 @@ class BackPressure:
         "_connected",
         "_connection_bytes_max",
         "_gate",
+        "_held_up_bytes",
         "_is_full",
         "_message_cost_bytes",
+        "_node_bytes_max",
         "blocks",
         "full_vhosts",
+        "held_up",
         "on_room",
         "pending_bytes",
         "shortage",
@@ -78,6 +98,9 @@ class BackPressure:
     ) -> None:
         self._connection_bytes_max = connection_bytes_max
         self.submitted: Budget[object] = Budget(node_bytes_max, connected)
+        self._node_bytes_max = node_bytes_max
+        self.held_up: dict[ClientConnection, _HeldUp] = {}
+        self._held_up_bytes = 0
         self._connected = connected
         self._gate = gate
         self.on_room: Callable[[], None] | None = None
@@ -131,6 +154,33 @@ class BackPressure:
         submitted.set(session, session, session.pending_bytes)
         self._is_full = self._is_full or self.pending_bytes > submitted.bytes_max
         self.stop_if_over_share(session, session.pending_bytes)
+        if session in self.held_up:
+            self._block_held_up(session)
+
+    def hold_up(self, session: ClientConnection, uid: int) -> None:
+        """Call this whenever a message of the client meets the hold of a queue."""
+        before = self.held_up.get(session)
+        self.held_up[session] = _HeldUp(uid, session.pending_bytes, session.node.now_ms() + HELD_UP_MS)
+        self._held_up_bytes += session.pending_bytes - (before.size_bytes if before else 0)
+        self._block_held_up(session)
+        self._follow_budget()
+
+    def _block_held_up(self, session: ClientConnection) -> None:
+        if session.pending_bytes > HELD_UP_BYTES_MAX and not session.ended:
+            self._gate.notify_blocked(session, HELD_UP_REASON)
+            self._gate.hold(session, Hold.HELD_QUEUE)
+
+    def end_holds(self, held: Container[int], now_ms: int) -> bool:
+        """Read the clients again that no longer wait for one of these queues. Returns whether there were any."""
+        free = [
+            each for each, wait in self.held_up.items() if wait.uid not in held or wait.until_ms <= now_ms
+        ]
+        for session in free:
+            self._held_up_bytes -= self.held_up.pop(session).size_bytes
+            self._gate.release(session, Hold.HELD_QUEUE)
+        if free:
+            self._follow_budget()
+        return bool(free)
 
     def is_over_share(self, session: ClientConnection, size_bytes: int) -> bool:
         return self._is_full and not self.submitted.is_small(session, size_bytes)
@@ -170,8 +220,13 @@ class BackPressure:
             self.on_room()
 
     def resize(self, node_bytes_max: int) -> None:
-        self.submitted.bytes_max = node_bytes_max
-        if self._is_full and 2 * self.pending_bytes <= node_bytes_max:
+        self._node_bytes_max = node_bytes_max
+        self._follow_budget()
+
+    def _follow_budget(self) -> None:
+        """What is held up counts twice, because clients go on only when half of the budget is free."""
+        self.submitted.bytes_max = self._node_bytes_max + 2 * self._held_up_bytes
+        if self._is_full and 2 * self.pending_bytes <= self.submitted.bytes_max:
             self._resume_all()
         if self.on_room is not None:
             self.on_room()
@@ -213,7 +268,7 @@ class BackPressure:
             )
             block.reason = reason
         for session in list(self._gate.notified.values()):
-            if not self.has_alarm(session):
+            if not (self.has_alarm(session) or session.holds & Hold.HELD_QUEUE):
                 self._gate.notify_unblocked(session)
         self._gate.release_all(Hold.ALARM)
 

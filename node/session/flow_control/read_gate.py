@@ -22,6 +22,7 @@ class Hold(IntEnum):
     BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
     INPUT_BUDGET = 64  # the message that it has begun does not fit (input_budget.py)
     LEASE = 128  # the node lacks the metadata lease (held_input.py)
+    HELD_QUEUE = 256  # it keeps publishing to a queue that holds up its publishers (backpressure.py)
 
 
 _FLOW_CONTROL: Final = ~Hold.LEASE

@@ -122,7 +122,7 @@ class TargetRetries(DeadLetterForwarder):
         return self._plan
 
     def _leave_out_blocked_targets(self, batch: DeadLetterBatch) -> bool:
-        return True
+        return not self._backlogged(batch.route)
 
     def _show_to_taps(self, record: QueueRecord, packed: bytes, route: RoutePlan) -> None:
         """They have seen it when it was routed."""

@@ -401,13 +401,16 @@ class DeadLetterForwarder:
         return False
 
     def _leave_out_blocked_targets(self, batch: DeadLetterBatch) -> bool:
-        """Those that are away, or for which earlier letters wait. False: the letters must stay due for now.
+        """Those that are away or backlogged, or for which earlier letters wait. False: the letters must stay due now.
 
         To set a letter aside is quicker than to send it. So a burst would reach the bound, and lose letters, although
         its target takes them as fast as it can, or is about to return.
         """
         waiting, away = self._waiting(), list(filter(self._windows.is_away, batch.route.groups))
-        if waiting is None and not (away and self._can_set_aside()):
+        backlogged = self._backlogged(batch.route)
+        if backlogged and not self._can_set_aside():
+            return False
+        if waiting is None and not backlogged and not (away and self._can_set_aside()):
             return True
         blocked: list[tuple[int, Obstacle]] = []
         for record in batch.route.records:
@@ -417,9 +420,16 @@ class DeadLetterForwarder:
                 blocked.append((record.uid, Obstacle.BACKLOG))
             elif record.group in away:
                 blocked.append((record.uid, Obstacle.TARGET_AWAY))
+            elif record.uid in backlogged:
+                blocked.append((record.uid, Obstacle.BACKLOG))
         if blocked:
             batch.leave_out(tuple(blocked))
         return True
+
+    def _backlogged(self, plan: RoutePlan) -> list[int]:
+        """The targets that have no memory for more. A letter from the same group frees as much as it takes."""
+        held = self._context.router.held
+        return [each.uid for each in held.backlogged_in(plan) if each.group != self._group] if held else []
 
     def _is_stuck(self, waiting: WaitingLetters, uid: int) -> bool:
         _, obstacle, since_ms = waiting.targets[uid]

@@ -88,6 +88,9 @@ class BoundedSender:
 
     def submit(self, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False) -> None:
         """Submit messages as one command for each group of their plan, or drop them."""
+        if self._router.held and (backlogged := self._router.held.backlogged_in(plan)):
+            self.drop(len(records))
+            plan = plan.without(frozenset([each.uid for each in backlogged]))
         if not plan.groups:
             return
         size_bytes = sum(map(len, records))

@@ -165,6 +165,10 @@ class QueuesNotReady(QueueMoving):
 class QueueHeld(QueueMoving):
     """One of its queues is among the `HeldQueues`. The same signal fires soon."""
 
+    def __init__(self, uid: int) -> None:
+        super().__init__()
+        self.uid = uid
+
 
 class MetadataBehind(NoPlanYet):
     """It may have a subscriber that is not known here yet; see `TopicRoutes.is_behind`. Pass a read barrier."""
@@ -311,16 +315,16 @@ class Router:
                 raise QueuesNotReady
             self._queue_creator.ensure(queue)
 
-    def hold_publishers(self, uid: int) -> None:
-        """Begin or renew a hold. No cached plan may lead a client to the queue."""
-        if self.held.renew(uid, self.node.now_ms()):
+    def hold_publishers(self, leader: int, uids: Collection[int]) -> None:
+        """Replace the holds of one node. No cached plan may lead a client to such a queue."""
+        if self.held.replace(leader, uids, self.node.now_ms()):
             self._clear_plans()
 
     def check_held(self, plan: RoutePlan) -> None:
         """Call this for a client's message if anything is `held`. Raises QueueHeld."""
-        if not plan.uids.isdisjoint(self.held):
+        if uids := self.held & plan.uids:
             self.moves.retry_soon(HELD_RETRY_TICKS)
-            raise QueueHeld
+            raise QueueHeld(min(uids))
 
     # The caches
 
@@ -422,7 +426,7 @@ class TopicPlans:
             plans, TOPIC_EXCHANGE, (record_key_of(topic),), message,
             is_current=is_current, topic=topic, sender=sender, is_local=self._is_local,
         )  # fmt: skip
-        if router.held and not plan.uids.isdisjoint(router.held):
+        if router.held and not router.held.isdisjoint(plan.uids):
             if self._may_be_held:
                 router.check_held(plan)
             return plan

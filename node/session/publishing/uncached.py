@@ -43,7 +43,7 @@ from node.session.publishing.digests import with_digests
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
-from node.session.publishing.router import NoPlanYet
+from node.session.publishing.router import NoPlanYet, QueueHeld
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import direct_reply
@@ -232,10 +232,13 @@ def _plan_for_subscribers(session: ClientSession, messages: MessageCursor) -> Ro
     def is_subscriber(queue: QueueRecord) -> bool:
         return queue.owner is not None or queue.auto_delete or of_topics.queue(queue.uid) is not None
 
-    return session.context.router.plan(
+    plan = session.context.router.plan(
         session.plans, exchange, (routing_key, *more_keys), messages,
         is_current=messages.is_current, accepts=is_subscriber,
     )  # fmt: skip
+    if session.context.router.held:
+        _check_held(session, messages, plan)
+    return plan
 
 
 def prefetch_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
@@ -436,10 +439,27 @@ def _plan_for(session: ClientSession, messages: MessageCursor, more_keys: tuple[
     exchange, routing_key, is_mandatory = messages.destination
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply
-        return ReplyPlan(((group, (uid,)),))
-    plan = session.context.router.plan(
-        session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
-    )
+        plan: RoutePlan = ReplyPlan(((group, (uid,)),))
+    else:
+        plan = session.context.router.plan(
+            session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
+        )
     if session.context.router.held:
-        session.context.router.check_held(plan)
+        _check_held(session, messages, plan)
     return RETURN_PLAN if is_mandatory and not plan.groups else plan
+
+
+def _check_held(session: ClientSession, messages: MessageCursor, plan: RoutePlan) -> None:
+    """Raises QueueHeld, unless the wait would keep a hold from ending.
+
+    The exclusive queues of a client that has hung up are deleted only after its last message.
+    """
+    router = session.context.router
+    try:
+        router.check_held(plan)
+    except QueueHeld as held:
+        if (session.ended and session.has_metadata_state) or router.held.spares(session):
+            messages.was_inspected = True  # so the plan is not cached for other clients
+        else:
+            session.context.pressure.hold_up(session, held.uid)
+            raise

@@ -1122,7 +1122,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|scrub|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|scrub|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1191,6 +1191,16 @@ spec:
         summary: dead letters wait for a target that is missing, full or away
       expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"dead_letters"})
         > 0
+      for: 1m
+      labels:
+        severity: warning
+    - alert: WarrenSubscriberIsSlow
+      annotations:
+        description: '`warren status` names the queue and its connection, and says what
+          to do.'
+        summary: the backlog of an exclusive queue holds up its publishers
+      expr: max by (job, instance) (warren_alarm{job="shop-warren-nodes", namespace="sales",
+        alarm=~"slow_subscriber"}) > 0
       for: 1m
       labels:
         severity: warning

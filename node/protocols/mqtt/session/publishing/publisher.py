@@ -47,7 +47,7 @@ from node.session.publishing.bundler import Bundler
 from node.session.publishing.fanout_window import FanoutWindow, piece_messages_max
 from node.session.publishing.publisher import fanout_window_of
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import MetadataBehind, QueueMoving, TopicPlans
+from node.session.publishing.router import MetadataBehind, QueueHeld, QueueMoving, TopicPlans
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -438,7 +438,9 @@ class Publishing:
             )
         except MetadataBehind:
             return self._await_metadata(batch)
-        except QueueMoving:
+        except QueueMoving as obstacle:
+            if isinstance(obstacle, QueueHeld):
+                session.context.pressure.hold_up(session, obstacle.uid)
             return session.script.wait(session.context.moves.ended)
         if plan.is_costly and (waiting := self._try_admit(batch, run, plan, low)):
             return waiting
