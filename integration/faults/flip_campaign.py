@@ -47,7 +47,6 @@ ENDS_MAX = 2
 SIGNS = {
     "from the peers": r"resyncs from the other|the store is rebuilt",
     "corrected": r"had flipped, and is corrected",
-    "correction accepted": r"this node relies on",
     "rest copied": r"goes on with what is intact",
     "repaired": r"damage|corrupt|checksum",
 }
@@ -243,7 +242,7 @@ class Round:
         self._ends += 1
         last_line = (node.log().splitlines() or [""])[-1]
         if self._is_alone and "`touch " in last_line:
-            self._named_loss += (store_of(node) / "loss.txt").read_text().partition("one corrected bit")[0]
+            self._named_loss += (store_of(node) / "loss.txt").read_text()
             accept(last_line)
         elif self._is_alone and "restore the data directory from a backup" in last_line:
             raise Ended("backup advised")

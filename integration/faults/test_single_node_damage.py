@@ -127,7 +127,7 @@ def test_shard_whose_checkpoint_is_lost_serves_again(tmp_path: Path) -> None:
         assert drain(node, "kept") == [b"0"]
 
 
-def test_flipped_bit_deep_in_an_old_row_of_the_definitions_costs_nothing(tmp_path: Path) -> None:
+def test_flipped_bit_in_an_old_row_of_the_definitions_is_not_guessed(tmp_path: Path) -> None:
     text, arguments = b"hit-by-damage", {"note": "hit-by-damage".rjust(1000)}
     with Cluster(tmp_path, nodes=1) as cluster:
         send_jobs(node := cluster.nodes[0])
@@ -143,9 +143,12 @@ def test_flipped_bit_deep_in_an_old_row_of_the_definitions_costs_nothing(tmp_pat
             spans = [trees.value_span(*row) for row in rows if text in trees.value(row[1])]
         for span in spans:
             flip(store / "data.mdb", span[900])
-        accept_loss(cluster, "going on relies on one corrected bit", "checkpoint of the definitions")
-        assert node.api("GET", "exchanges/%2F/long")["arguments"] == arguments
-        assert drain(node, "jobs") == JOBS
+        before = (store / "data.mdb").read_bytes()
+        node.start()
+        assert wait_for(lambda: not node.is_running, READY_S_MAX)
+        refusal = node.log().splitlines()[-1]
+        assert "the checkpoint of the definitions is lost" in refusal and "from a backup" in refusal
+        assert all(before[span[900]] == (store / "data.mdb").read_bytes()[span[900]] for span in spans)
 
 
 @pytest.mark.parametrize("process", [1, 2])

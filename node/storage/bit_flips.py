@@ -2,11 +2,15 @@
 
 A bit of LMDB's structure is changed only if each page of the file then has exactly one owner, and all counts are right.
 
-A checksum alone cannot justify a change: wider damage passes a search by chance (`CHANCE_BYTES`). So
-a second check must agree. For a record of the journal that is its seal, and for a row in LMDB an equal copy in the
-journal. Only a bit in the first `UNCONFIRMED_BYTES_MAX` of something that is no entry needs none. Values are searched
-only where no majority of peers has a copy. Without a second check, a row of a checkpoint is left to the operator
-(remains.py).
+A checksum alone cannot justify a change: wider damage passes a search of n bytes once in 2 ** 28 / n times. So a
+check that had no part in the search must agree, or nothing is written:
+
+    a row in LMDB              the journal has an equal copy
+    a record of the journal    its seal
+    a sector's stamp           another sector of its block names the same record
+
+Rows and records are searched only where no majority of peers has a copy. What stays damaged is a loss, which
+node/runtime/damage/sole_copy.py names.
 
 Each correction writes one byte in place, and is logged, so it needs no space and can be undone.
 """
@@ -23,11 +27,13 @@ from itertools import islice
 from pathlib import Path
 
 from node.storage.checksum import Buffer
+from node.storage.environment import FORMAT
 from node.storage.errors import UnknownVersion
 from node.storage.journal import blocks, record
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.storage.journal.journal import SEGMENTS
-from node.storage.lmdb import schema
+from node.storage.lmdb import meta_table, schema
+from node.storage.lmdb.decoder import Cell
 from node.storage.lmdb.row_checks import RowChecks, has_entries, piece_of
 from node.storage.lmdb.structure import (
     MAIN,
@@ -44,10 +50,6 @@ logger = logging.getLogger(__name__)
 
 VALUE_BYTES_MAX = 32 << 10
 """The time of a search grows with the square of the size."""
-UNCONFIRMED_BYTES_MAX = 256
-"""Wider damage passes a search of so many bytes once in a million times."""
-CHANCE_BYTES = 1 << 28
-"""Wider damage passes a search of n bytes once in this / n times: each of its 8 n trials may match two checksums."""
 SEARCHES_MAX = 16
 """In one file. More damage than this does not come from single bits."""
 
@@ -107,39 +109,54 @@ class _Search:
                 ]
 
     def correct_row(self, leaf: Leaf, at: int) -> None:
-        cell, trees = leaf.cells[at], self._trees()
-        if self._is_row_intact(leaf, at, -1):  # by the correction of another piece
+        if self._intact_cell(leaf, at, -1) is not None:  # by the correction of another piece
             return
-        span = trees.value_span(leaf, cell)
-        head = range(leaf.offset + cell.start, span.start if cell.page is None else leaf.offset + cell.end)
-        bit = next(filter(partial(self._is_row_intact, leaf, at), _bits([head])), None)
-        if bit is None and not (cell.is_table or piece_of(leaf.table, cell.key)):
-            with suppress(ValueError, struct.error):
-                check = RowChecks(trees).check_of(leaf.table, cell.key)
-                found = flipped_bit(value := trees.value(cell), check, self._poll)
-                if found is not None and self._is_confirmed(leaf.table, value, found):
-                    bit = 8 * span.start + found
-        if bit is not None:
+        if (bit := self._bit_in_row(leaf, at)) is None:
+            return
+        corrected = self._intact_cell(leaf, at, bit)
+        if corrected is not None and self._is_confirmed(leaf.table, leaf.cells[at], corrected, bit):
             _flip(self._store / "data.mdb", bit)
 
-    def _is_confirmed(self, table: bytes, value: bytes, bit: int) -> bool:
+    def _bit_in_row(self, leaf: Leaf, at: int) -> int | None:
+        """One with which the row would pass its check."""
+        cell, trees = leaf.cells[at], self._trees()
+        span = trees.value_span(leaf, cell)
+        head = range(leaf.offset + cell.start, span.start if cell.page is None else leaf.offset + cell.end)
+        for bit in _bits([head]):
+            if self._intact_cell(leaf, at, bit) is not None:
+                return bit
+        if not (cell.is_table or piece_of(leaf.table, cell.key)):
+            with suppress(ValueError, struct.error):
+                check = RowChecks(trees).check_of(leaf.table, cell.key)
+                if (found := _flipped_bit(trees.value(cell), check, self._poll)) is not None:
+                    return 8 * span.start + found
+        return None
+
+    def _is_confirmed(self, table: bytes, damaged: Cell, corrected: Cell, bit: int) -> bool:
         """The journal keeps a flushed record until it needs the space."""
-        if bit < 8 * UNCONFIRMED_BYTES_MAX and not has_entries(table):
+        # No checksum was searched for these: the name of a table and the format are known beforehand.
+        if table == MAIN:
             return True
-        corrected = bytearray(value)
-        corrected[bit // 8] ^= 1 << bit % 8
-        copy = corrected[schema.ROW_HEAD_BYTES :] if table == b"rows" else corrected
+        copy = self._trees(bit).value(corrected)
+        if (table, corrected.key) == (b"meta", meta_table.FORMAT):
+            return copy == b"%d" % FORMAT
+        # Of all keys, the journal has only those of checkpoints beside their values, and these without the group.
+        if table == b"rows" and schema.group_of(corrected.key) == schema.group_of(damaged.key):
+            copy = _as_journaled(corrected.key, copy)
+        elif corrected.key != damaged.key:
+            return False
         files = filter(Path.exists, _journal_files(self._store))
         return any(copy in blocks.strip_stamps(_whole_blocks(file)) for file in files)
 
-    def _is_row_intact(self, leaf: Leaf, at: int, bit: int) -> bool:
+    def _intact_cell(self, leaf: Leaf, at: int, bit: int) -> Cell | None:
+        """As it would be with a bit changed. None: its row would be damaged."""
         with suppress(BrokenStructure):
             trees = self._trees(bit)
             changed = next(each for each in trees.walk(leaf.route, work_max=0) if each.route == leaf.route)
-            return changed.cells[at].page == leaf.cells[at].page and RowChecks(trees).is_intact(
-                changed.table, changed.cells[at]
-            )
-        return False
+            cell = changed.cells[at]
+            if cell.page == leaf.cells[at].page and RowChecks(trees).is_intact(changed.table, cell):
+                return cell
+        return None
 
     def _first_fault(self, taken_page: int = 0) -> BrokenStructure | None:
         try:
@@ -188,8 +205,10 @@ def correct_journal(store: Path, seed: bytes, flushed: int, poll: Poll) -> None:
     """Correct the stamps, and the records above `flushed`. Raises OSError."""
     stamps = Stamps(seed)
     for file in _journal_files(store):
-        for at, stamp in islice(stamps.invalid(_whole_blocks(file), flushed), SEARCHES_MAX):
-            if (bit := flipped_bit(stamp, partial(stamps.is_valid, above=flushed), poll)) is not None:
+        stamped = _whole_blocks(file)
+        for at, stamp in islice(stamps.invalid(stamped, flushed), SEARCHES_MAX):
+            bit = _flipped_bit(stamp, partial(stamps.is_valid, above=flushed), poll)
+            if bit is not None and blocks.has_like_stamp(stamped, at, _with_flipped(stamp, [bit])):
                 _flip(file, 8 * at + bit)
         stamped, written = _whole_blocks(file), []
         with suppress(ValueError):  # the replay reports it
@@ -203,19 +222,29 @@ def correct_journal(store: Path, seed: bytes, flushed: int, poll: Poll) -> None:
                 if bit is not None:
                     rest[bit // 8] ^= 1 << bit % 8
                     bits.append(bit)
-            for bit in _confirmed_bits(memoryview(stamped)[offset:], rest, bits) if bits else ():
-                _flip(file, 8 * offset + _in_file(bit))
+            if bits and _is_sealed(memoryview(stamped)[offset:], rest, bits):
+                for bit in bits:
+                    _flip(file, 8 * offset + _in_file(bit))
 
 
-def _confirmed_bits(stamped: memoryview, corrected: memoryview, bits: list[int]) -> list[int]:
+def _is_sealed(stamped: memoryview, corrected: memoryview, bits: list[int]) -> bool:
     """Both views begin with one record: as the file has it, and without its stamps."""
-    header = bytes(corrected[: record.HEADER_BYTES])
-    changed = bytearray(stamped[: blocks.file_bytes(record.total_bytes(header))])
-    for bit in map(_in_file, bits):
+    size_bytes = blocks.file_bytes(record.total_bytes(bytes(corrected[: record.HEADER_BYTES])))
+    return blocks.matches_seal(_with_flipped(stamped[:size_bytes], map(_in_file, bits)))
+
+
+def _with_flipped(data: Buffer, bits: Iterable[int]) -> bytearray:
+    changed = bytearray(data)
+    for bit in bits:
         changed[bit // 8] ^= 1 << bit % 8
-    if blocks.matches_seal(changed):
-        return bits
-    return [bit for bit in bits if bit < 8 * min(record.head_bytes(header), UNCONFIRMED_BYTES_MAX)]
+    return changed
+
+
+def _as_journaled(stored_key: bytes, row: bytes) -> bytes:
+    """A record has the key of a checkpoint's row, and then the value, each behind its length."""
+    key = stored_key.removeprefix(schema.group_prefix(schema.group_of(stored_key)))
+    length, value = row[schema.ROW_HEAD_BYTES - 4 : schema.ROW_HEAD_BYTES], row[schema.ROW_HEAD_BYTES :]
+    return len(key).to_bytes(4) + key + length + value
 
 
 def _in_file(bit: int) -> int:
@@ -239,9 +268,9 @@ def _search_record(data: memoryview, seed: bytes, poll: Poll) -> Iterator[int | 
 
     if not is_head(data):
         header = data[: record.HEADER_BYTES]  # first, because it has the length of the rest
-        bit = flipped_bit(header, lambda _: is_head(data), poll)
+        bit = _flipped_bit(header, lambda _: is_head(data), poll)
         if bit is None:
-            bit = flipped_bit(data[: record.head_bytes(bytes(header))], is_head, poll)
+            bit = _flipped_bit(data[: record.head_bytes(bytes(header))], is_head, poll)
         yield bit
     if (lengths := record.lengths_at(data, 0, seed)) is None:
         return
@@ -249,11 +278,11 @@ def _search_record(data: memoryview, seed: bytes, poll: Poll) -> Iterator[int | 
         for index, _, offset, length in each.entries + each.live_rows:
             check = partial(schema.entry_is_intact, each.write.group, index)
             if not check(row := data[offset : offset + length]):
-                bit = flipped_bit(row, check, poll)
+                bit = _flipped_bit(row, check, poll)
                 yield None if bit is None else 8 * offset + bit
 
 
-def flipped_bit(value: Buffer, is_intact: Callable[[Buffer], bool], poll: Poll) -> int | None:
+def _flipped_bit(value: Buffer, is_intact: Callable[[Buffer], bool], poll: Poll) -> int | None:
     """A view is changed in place for each trial."""
     view = value if isinstance(value, memoryview) else memoryview(bytearray(value))
     for at in range(len(view) if len(view) <= VALUE_BYTES_MAX else 0):

@@ -11,16 +11,21 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from node.storage.allocation import UNRESERVED_BYTES, allocate, allocated_bytes, available_bytes, open_fd
 from node.storage.errors import DiskFull, converting_lmdb_errors
-from node.storage.journal.journal import SEGMENTS, Journal
+from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS, Journal
 from node.storage.lmdb.meta_table import MetaTable
 from node.storage.sparse_file import SparseFile
 
+if TYPE_CHECKING:
+    from node.storage.environment import Environment
+
 RESERVE_SEGMENTS = SEGMENTS + 6
 """Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
+ALARM_MARGIN_SEGMENTS = 4
+"""A copy stays so far from the disk alarm, 32 MiB, since it goes on between two measurements."""
 INITIAL_LMDB_BYTES = 1 << 20
 """Enough for LMDB's lock file and its first pages."""
 FREE_LIST_DIVISOR = 256
@@ -177,6 +182,32 @@ def check_space_to_open(path: Path, segment_bytes: int) -> None:
     if (available := available_bytes(path)) < needed:
         sizes = f"{available >> 20} MiB are free, and a start needs {needed >> 20} MiB"
         raise DiskFull(f"disk of data directory {path} is full: {sizes}")
+
+
+def spare_bytes(path: Path, free_bytes_min: int, segment_bytes: int = SEGMENT_BYTES) -> int:
+    """What a disk can take before the alarm of a store on it goes off. It may be negative. Raises OSError.
+
+    `free_bytes_min` is the setting `disk_free_bytes_min`.
+    """
+    disk = os.statvfs(path)
+    low_bytes = min(RESERVE_SEGMENTS * segment_bytes, disk.f_blocks * disk.f_frsize // 4)
+    return available_bytes(path) - max(free_bytes_min, low_bytes) - ALARM_MARGIN_SEGMENTS * segment_bytes
+
+
+def has_room_for_copy(environment: "Environment", free_bytes_min: int) -> bool:
+    """Whether a second store with the same data fits beside an open one."""
+    segment_bytes = environment.journal.segment_bytes
+    size_bytes = environment.space.used_bytes + SEGMENTS * segment_bytes
+    return size_bytes <= spare_bytes(environment.path, free_bytes_min, segment_bytes)
+
+
+def require_room(path: Path, size_bytes: int, free_bytes_min: int, segment_bytes: int) -> None:
+    """Raise DiskFull unless so many more bytes of a copy fit. Others write too, so ask again as the copy goes on."""
+    if (lacking_bytes := size_bytes - spare_bytes(path, free_bytes_min, segment_bytes)) > 0:
+        raise DiskFull(
+            f"a copy of what is intact in {path} needs {-(-lacking_bytes >> 20)} MiB more than its disk can spare: "
+            "add space, or lower disk_free_bytes_min"
+        )
 
 
 def release_reserve(path: Path) -> None:

@@ -31,9 +31,10 @@ from node.storage import fsync
 from node.storage.data_directory import write_file
 from node.storage.delta import Delta, GroupDelta
 from node.storage.delta_writer import DeltaWriter
+from node.storage.disk_space import require_room, spare_bytes
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment, disable_copy_on_write
-from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, DiskFull, damaged, unreadable
+from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, damaged, unreadable
 from node.storage.flusher import replay_wal
 from node.storage.group_log import GroupLog
 from node.storage.journal.blocks import BLOCK_BYTES
@@ -103,9 +104,13 @@ def rebuild(
     segment_bytes: int = SEGMENT_BYTES,
     *,
     peer_count: int,
+    free_bytes_min: int = 0,
     progress: Progress = lambda _step, _bytes: None,
 ) -> Rebuilt | None:
-    """Make `store`, if requested. Call `remove_leftovers` first. Each group has at least `peer_count` peers."""
+    """Make `store`, if requested. Call `remove_leftovers` first. Each group has at least `peer_count` peers.
+
+    Raises DiskFull rather than leave less than `free_bytes_min` on the disk.
+    """
     copy = _copy_path(store)
     if not (quarantine / REQUEST).exists():
         return None
@@ -118,13 +123,13 @@ def rebuild(
             raise DamagedStore(f"the process has ended during {attempts} attempts to copy it")
         write_file(quarantine / REQUEST, json.dumps([groups, attempts + 1]))
         fsync.remove(quarantine / ENTRIES)  # an interrupted attempt may have left it torn
-        _copy_files(quarantine, copy, segment_bytes, progress)
+        _copy_files(quarantine, copy, segment_bytes, free_bytes_min, progress)
         with closing(open_copy(copy)) as environment:
             _restore_headers(environment)
             replay_wal(environment, is_lenient=True)
             rebuilt = _verify(environment, groups, peer_count, progress, is_last=not can_quarantine(store))
             for group in rebuilt.emptied:
-                _keep_entries(environment, group, quarantine / ENTRIES, progress)
+                _keep_entries(environment, group, quarantine / ENTRIES, free_bytes_min, progress)
                 empty_replica(environment, group, first_configuration(group))
             environment.close_and_drop_journal(environment.mark)
         write_file(quarantine / DAMAGED_ENTRIES, json.dumps(rebuilt.damaged_entries))
@@ -167,18 +172,21 @@ def kept_entry(quarantine: Path, group: int, index: int) -> Entry | None:
     return None
 
 
-def _copy_files(quarantine: Path, copy: Path, segment_bytes: int, progress: Progress) -> None:
+def _copy_files(
+    quarantine: Path, copy: Path, segment_bytes: int, free_bytes_min: int, progress: Progress
+) -> None:
     sizes = {"data.mdb": (quarantine / "data.mdb").stat().st_size}
     for name in (f"journal.{segment}" for segment in range(SEGMENTS)):
         sizes[name] = max((quarantine / name).stat().st_size, segment_bytes)
-    if shutil.disk_usage(quarantine).free < sum(sizes.values()) + SEGMENTS * segment_bytes:
-        raise DiskFull("the disk has no room for a copy")
+    left_bytes = sum(sizes.values())
     copy.mkdir()
     disable_copy_on_write(copy)
     for name, size in sizes.items():
         with (copy / name).open("wb") as target:
             for chunk in _chunks(quarantine / name, size):
+                require_room(quarantine, left_bytes, free_bytes_min, segment_bytes)
                 progress("copied", target.write(chunk))
+                left_bytes -= len(chunk)
             target.flush()
             os.fsync(target.fileno())
             os.posix_fadvise(target.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # see `Journal.drop_page_cache`
@@ -271,9 +279,11 @@ class _CommittedEntries(GroupLog):
                 yield schema.live_key(group, index), b"".join(schema.encode_entry(group, self.entry(index)))
 
 
-def _keep_entries(environment: Environment, group: int, file: Path, progress: Progress) -> None:
+def _keep_entries(
+    environment: Environment, group: int, file: Path, free_bytes_min: int, progress: Progress
+) -> None:
     """If they cannot be kept, an operator still has them in the quarantined store."""
-    if shutil.disk_usage(file.parent).free < 2 * environment.log_bytes(group) + SEGMENTS * SEGMENT_BYTES:
+    if spare_bytes(file.parent, free_bytes_min) < 2 * environment.log_bytes(group):
         return
     try:
         rows = _CommittedEntries(environment, group, EntryCache(0), EntryCache(0)).intact_rows()

@@ -3,10 +3,8 @@
 Unlike a rebuild (rebuild.py), it goes on behind lost pages and records. So the copy may lack what was promised.
 """
 
-import shutil
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from functools import partial
 from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -15,13 +13,14 @@ import lmdb
 
 from cluster.packed_rows import STAGED_INDEX_MIN
 from cluster.types import Entry, EntryKind, HardState
-from node.storage.bit_flips import CHANCE_BYTES, SEARCHES_MAX, VALUE_BYTES_MAX, Poll, flipped_bit
+from node.storage.bit_flips import Poll
 from node.storage.bulk_load import entry_puts
 from node.storage.delta import Delta, GroupDelta
 from node.storage.delta_writer import DeltaWriter
+from node.storage.disk_space import require_room
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment, disable_copy_on_write
-from node.storage.errors import CorruptRow, DiskFull, damaged
+from node.storage.errors import CorruptRow, damaged
 from node.storage.group_log import GroupLog
 from node.storage.journal.journal import SEGMENTS
 from node.storage.lmdb import integrity, schema
@@ -46,55 +45,30 @@ class Hole(NamedTuple):
         return schema.group_of(self.low) <= group <= schema.group_of(self.high)
 
 
-class Guess(NamedTuple):
-    """A correction that only the checksum of its row supports. Wider damage passes that once in `odds` times."""
-
-    group: int
-    key: bytes
-    odds: int
-
-
-def guess_rows(copy: Environment, poll: Poll) -> list[Guess]:
-    """Correct each row of a checkpoint that is one bit away from its checksum. Serve them only with consent."""
-    table, guesses = copy.tables[b"rows"], []
-    for key, row in list(islice(_damaged_rows(copy, poll), SEARCHES_MAX)):
-        if (bit := flipped_bit(memoryview(row), partial(is_checkpoint_row, key), poll)) is not None:
-            row[bit // 8] ^= 1 << bit % 8
-            with copy.lmdb.begin(write=True) as txn:
-                txn.put(key, row, db=table)
-            guesses.append(Guess(schema.group_of(key), key[4:], CHANCE_BYTES // len(row)))
-    return guesses
-
-
-def _damaged_rows(copy: Environment, poll: Poll) -> Iterator[tuple[bytes, bytearray]]:
-    """Those of checkpoints that are short enough for a search."""
-    with copy.reading() as txn, txn.cursor(copy.tables[b"rows"]) as cursor:
-        for key, row in cursor:
-            poll()
-            if len(row) <= VALUE_BYTES_MAX and not is_checkpoint_row(bytes(key), row):
-                yield bytes(key), bytearray(row)
-
-
-def copy_remains(store: Path, copy: Path, segment_bytes: int, poll: Poll) -> list[Hole]:
+def copy_remains(store: Path, copy: Path, segment_bytes: int, free_bytes_min: int, poll: Poll) -> list[Hole]:
     """Raises StoreError, OSError; ValueError or struct.error if the table of tables is damaged."""
     holes: list[Hole] = []
     with reading_file(store) as (read, size_bytes):
         trees = Structure(store, read, size_bytes)
         tables = RowChecks(trees).tables
         used_bytes = sum([sum(each.counts[:-1]) for each in tables.values()]) * trees.meta.free.page_bytes
-        if shutil.disk_usage(store).free < (
-            needed := min(used_bytes, size_bytes) + 2 * SEGMENTS * segment_bytes
-        ):
-            raise DiskFull(f"a copy of what is intact in {store} needs {needed >> 20} MiB")
+        journal_bytes = SEGMENTS * segment_bytes
+        needed = min(used_bytes, size_bytes) + journal_bytes
+        require_room(store, needed, free_bytes_min, segment_bytes)
         copy.mkdir()
         disable_copy_on_write(copy)
         with lmdb.open(
-            str(copy), map_size=2 * needed, max_dbs=integrity.TABLES_MAX, lock=False, sync=False
+            str(copy),
+            map_size=2 * (needed + journal_bytes),
+            max_dbs=integrity.TABLES_MAX,
+            lock=False,
+            sync=False,
         ) as target:
             for name, table in tables.items():
                 handle, rows = target.open_db(name), _remaining_rows(trees, name, table, holes)
                 while batch := list(islice(rows, TRANSACTION_ROWS_MAX)):
                     poll()
+                    require_room(store, journal_bytes, free_bytes_min, segment_bytes)
                     with target.begin(write=True) as txn:
                         txn.cursor(handle).putmulti(batch, append=True)
             if any(hole.table == b"meta" for hole in holes):
@@ -110,16 +84,34 @@ def copy_remains(store: Path, copy: Path, segment_bytes: int, poll: Poll) -> lis
 def _remaining_rows(
     trees: Structure, name: bytes, table: Table, holes: list[Hole]
 ) -> Iterator[tuple[bytes, bytes]]:
-    count, known, is_behind_hole = 0, len(holes), False
-    for cell, following in pairwise(chain(trees.cells(table, b""), [Cell(END_KEY, 0, b"", None, 0, 0)])):
+    count, known = 0, len(holes)
+    is_behind_hole = False
+    previous_key = b""
+    end = Cell(END_KEY, 0, b"", None, 0, 0)
+    for cell, following in pairwise(chain(trees.cells(table, b""), [end])):
         if isinstance(cell, BrokenPage):
             holes.append(Hole(name, cell.key, following.key))
             is_behind_hole = True
-        elif not (is_behind_hole and has_entries(name) and piece_of(name, cell.key)):
-            count, is_behind_hole = count + 1, False
-            yield cell.key, trees.unchecked_value(cell, schema.PIECE_BYTES_MAX)
+            continue
+        is_rest_of_lost_entry = is_behind_hole and has_entries(name) and piece_of(name, cell.key)
+        if is_rest_of_lost_entry:
+            continue
+        count += 1
+        is_behind_hole = False
+        value = trees.unchecked_value(cell, schema.PIECE_BYTES_MAX)
+        if name == b"rows":
+            holes += _holes_of_stray_row(cell.key, value, (previous_key, following.key))
+        previous_key = cell.key
+        yield cell.key, value
     if len(holes) == known and count != table.counts[-1]:
         holes.append(Hole(name, b"", END_KEY))
+
+
+def _holes_of_stray_row(key: bytes, value: bytes, neighbours: Iterable[bytes]) -> list[Hole]:
+    """Damage to a key can pass a row to the next group, and nothing else would show that its own group lacks it."""
+    groups = {schema.group_of(each) for each in neighbours} - {schema.group_of(key)}
+    own_keys = [schema.group_prefix(group) + key[4:] for group in sorted(groups)]
+    return [Hole(b"rows", each, each) for each in own_keys if is_checkpoint_row(each, value)]
 
 
 class RemainingLog(GroupLog):

@@ -47,7 +47,6 @@ GOOD = (
     "replica from peers",
     "store from peers",
     "loss named",
-    "correction accepted",
     "refused",
 )
 CHILD_S_MAX = 300
@@ -112,9 +111,9 @@ class Campaign:
             found, outcome = _read(store, roster), ""
         except LossNotAccepted as refusal:
             accept(refusal)
-            loss = str(refusal).partition("going on may lose ")[2].partition("relies on ")[0]
+            loss = str(refusal).partition("going on may lose ")[2]
             excused = [each for each in GROUPS if (f"shard {each}" if each else "definitions") in loss]
-            found, outcome = _read(store, roster), "loss named" if loss else "correction accepted"
+            found, outcome = _read(store, roster), "loss named"
         except DamagedStore as damage:
             if roster is ALONE:
                 return "refused"

@@ -20,7 +20,7 @@ from node.session.faults import Faults
 from node.storage import rebuild
 from node.storage.data_directory import StartupError
 from node.storage.environment import Environment
-from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, ReadError, StoreError
+from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, DiskFull, ReadError, StoreError
 from node.storage.lmdb import schema
 from node.storage.quarantine import quarantine
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entry
@@ -279,7 +279,7 @@ def test_long_rebuild_reports_its_progress(store: Path, monkeypatch: pytest.Monk
 @pytest.mark.parametrize("step", ["_chunks", "_verify", "_keep_entries"])
 def test_stopped_rebuild_opens_no_store_and_counts_as_no_attempt(store: Path, step: str) -> None:
     rebuild.request(quarantine(store, "c"), CorruptRow(2, None, "row"))
-    config, directory = Mock(data=store.parent), Mock(path=store.parent)
+    config, directory = Mock(data=store.parent, disk_free_bytes_min=0), Mock(path=store.parent)
     for _ in range(rebuild.ATTEMPTS_MAX):
         with (
             patch.multiple(
@@ -333,3 +333,27 @@ def test_read_error_in_the_work_of_a_client_reaches_the_node() -> None:
     faults.on_damage = reported.append
     faults.contain(None, error)
     assert reported == [error] and faults.last is None
+
+
+@pytest.mark.parametrize("fitting_chunks", [0, 2], ids=["from the beginning", "filled meanwhile"])
+def test_rebuild_ends_before_it_sets_off_the_disk_alarm(
+    store: Path, monkeypatch: pytest.MonkeyPatch, fitting_chunks: int
+) -> None:
+    free_bytes_min, copied = 1 << 30, list[int]()
+    monkeypatch.setattr(
+        "node.storage.disk_space.available_bytes",
+        lambda _: 2 * free_bytes_min if len(copied) < fitting_chunks else free_bytes_min,
+    )
+    rebuild.request(kept := quarantine(store, "c"), CorruptRow(2, None, "row"))
+    with pytest.raises(DiskFull, match="more than its disk can spare"):
+        rebuild.rebuild(
+            kept,
+            store,
+            open_copy,
+            lambda _: FIRST,
+            SEGMENT_BYTES,
+            peer_count=2,
+            free_bytes_min=free_bytes_min,
+            progress=lambda _step, size_bytes: copied.append(size_bytes),
+        )
+    assert len(copied) == fitting_chunks and os.listdir(store.parent) == ["store.damaged"]

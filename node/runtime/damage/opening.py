@@ -52,7 +52,9 @@ class StoreOpener:
         *,
         cache_bytes_max: int = CACHE_BYTES_MAX,
         segment_bytes: int = SEGMENT_BYTES,
+        free_bytes_min: int = 0,
     ) -> None:
+        self._free_bytes_min = free_bytes_min
         self._store = store
         self._open_environment = open_environment
         self._cache_bytes_max = cache_bytes_max
@@ -177,7 +179,13 @@ class StoreOpener:
             if isinstance(damage, ReadError) or (isinstance(damage, BrokenStructure) and damage.is_ambiguous):
                 raise
             sole_copy.keep_remains(
-                store, damage, roster, self._open_environment, segment_bytes=self._segment_bytes, poll=poll
+                store,
+                damage,
+                roster,
+                self._open_environment,
+                segment_bytes=self._segment_bytes,
+                free_bytes_min=self._free_bytes_min,
+                poll=poll,
             )
         return self._open()
 

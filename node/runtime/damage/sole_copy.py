@@ -4,9 +4,6 @@ A group cannot just skip a lost entry: later acks would settle other messages. S
 in a recovery, and then takes the messages of the later entries again. All this is done in a copy. The damaged store
 goes into a quarantine that nothing deletes.
 
-A row of a checkpoint that only its checksum can correct needs the same consent. It is very likely right, and without it
-the whole group would be lost.
-
 On a node of several processes, each group has its only voter in one of them. A replica that does not vote is
 emptied, and the voter fills it again.
 
@@ -45,6 +42,7 @@ from node.runtime.processes.directories import siblings_of
 from node.storage import fsync
 from node.storage.bit_flips import Poll
 from node.storage.cluster_records import ClusterRecords
+from node.storage.disk_space import release_reserve
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
 from node.storage.errors import (
@@ -63,7 +61,7 @@ from node.storage.lmdb.row_checks import has_entries
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantine
 from node.storage.rebuild import RebuildCancelled, empty_replica
-from node.storage.remains import Guess, Hole, RemainingLog, copy_remains, guess_rows
+from node.storage.remains import Hole, RemainingLog, copy_remains
 from node.storage.roster_file import ROSTER_FILE
 
 logger = logging.getLogger(__name__)
@@ -120,7 +118,6 @@ class _Findings(NamedTuple):
     store: Path
     damage: StoreError
     groups: list[_Remains]
-    guesses: list[Guess]
     is_whole: bool
 
 
@@ -141,19 +138,20 @@ def keep_remains(
     open_copy: Callable[[Path], Environment],
     *,
     segment_bytes: int,
+    free_bytes_min: int,
     poll: Poll,
 ) -> None:
     """Replace the store. Raises LossNotAccepted, DamagedStore if too little remains, or another StoreError."""
     copy = store.with_name(f"{store.name}.rebuilding")
     try:
-        holes = copy_remains(store, copy, segment_bytes, poll)
+        release_reserve(store)  # the copy gets its own
+        holes = copy_remains(store, copy, segment_bytes, free_bytes_min, poll)
         with closing(open_copy(copy)) as environment:
             is_whole = _replay(environment) and not isinstance(damage, OutdatedStore)
-            guesses = guess_rows(environment, poll)
             groups = [_survey(environment, group, holes, poll) for group in environment.groups()]
             for each in groups:
                 each.is_cut |= not is_whole
-            findings = _Findings(store, damage, groups, guesses, is_whole)
+            findings = _Findings(store, damage, groups, is_whole)
             keep = _keep_alone if roster.is_one_node else _keep_in_cluster
             keep(environment, findings, roster, poll)
             environment.close_and_drop_journal(environment.mark + LOST_RECORDS_MAX)
@@ -174,13 +172,11 @@ def keep_remains(
 
 
 def _keep_alone(environment: Environment, findings: _Findings, roster: Roster, poll: Poll) -> None:
-    store, damage, groups, guesses, _ = findings
+    store, damage, groups, _ = findings
     _require_no_peers(store, damage, groups[METADATA_GROUP], roster)
     own, refilled = _divide(groups, roster, ClusterRecords(environment).node)
-    kept = {each.group for each in groups if each.has_checkpoint}.difference(refilled)
-    guesses = [each for each in guesses if each.group in kept]
-    if guesses or any(each.loss for each in own):
-        _require_consent(store, damage, own, groups[METADATA_GROUP], guesses)
+    if any(each.loss for each in own):
+        _require_consent(store, damage, own, groups[METADATA_GROUP])
     is_told = any(each.is_cut for each in own) or (store / NOTICE_FILE).exists()
     for each in own:
         _rewrite(each, roster, poll, is_told=is_told)
@@ -189,10 +185,10 @@ def _keep_alone(environment: Environment, findings: _Findings, roster: Roster, p
 
 
 def _keep_in_cluster(environment: Environment, findings: _Findings, roster: Roster, poll: Poll) -> None:
-    node, guessed = ClusterRecords(environment).node, {each.group for each in findings.guesses}
+    node = ClusterRecords(environment).node
     sole, refilled = [], []
     for each in findings.groups:
-        is_damaged = each.is_cut or each.has_holes or each.group in guessed
+        is_damaged = each.is_cut or each.has_holes
         if not is_damaged and _is_loadable(environment, each.group):
             continue
         peer_count = count_peers(roster, _configuration_of(each), node)
@@ -201,7 +197,7 @@ def _keep_in_cluster(environment: Environment, findings: _Findings, roster: Rost
             refilled.append(each.group)
         else:
             sole.append(each)
-    stopped = [each for each in sole if each.loss or each.group in guessed]
+    stopped = [each for each in sole if each.loss]
     if any(each.group == METADATA_GROUP for each in stopped):
         raise DamagedStore("the definitions cannot go back while other nodes join")
     _report_stopped(findings, stopped)
@@ -227,16 +223,15 @@ def _is_loadable(environment: Environment, group: int) -> bool:
 
 
 def _report_stopped(findings: _Findings, stopped: Sequence[_Remains]) -> None:
-    metadata, groups = findings.groups[METADATA_GROUP], {each.group for each in stopped}
-    queues = _queues_by_group(metadata.log) if stopped and metadata.has_checkpoint else {}
-    costs = [f"may lose {each}" for each in _describe(stopped, queues, NAMED_QUEUES_MAX)]
-    costs += [f"relies on {_describe_guess(each)}" for each in findings.guesses if each.group in groups]
-    if costs:
-        logger.error(
-            "%s; no other node has a copy, and going on %s: restore a backup, or go on with `warren recover`",
-            findings.damage,
-            ", and ".join(costs),
-        )
+    if not stopped:
+        return
+    metadata = findings.groups[METADATA_GROUP]
+    queues = _queues_by_group(metadata.log) if metadata.has_checkpoint else {}
+    logger.error(
+        "%s; no other node has a copy, and going on %s: restore a backup, or go on with `warren recover`",
+        findings.damage,
+        ", and ".join([f"may lose {each}" for each in _describe(stopped, queues, NAMED_QUEUES_MAX)]),
+    )
 
 
 def take_notice(environment: Environment, roster: Roster, poll: Poll) -> None:
@@ -350,15 +345,12 @@ def _configuration_of(remains: _Remains) -> Configuration:
     return configuration
 
 
-def _require_consent(
-    store: Path, damage: StoreError, groups: Sequence[_Remains], metadata: _Remains, guesses: Sequence[Guess]
-) -> None:
+def _require_consent(store: Path, damage: StoreError, groups: Sequence[_Remains], metadata: _Remains) -> None:
     """The refusal stops all processes of the node, so each finds its notice before this one serves again."""
     if metadata in groups and not metadata.has_checkpoint:
         raise DamagedStore("the checkpoint of the definitions is lost")
     queues = _queues_by_group(metadata.log) if metadata.has_checkpoint else {}
-    corrections = list(map(_describe_guess, guesses))
-    lines = [*_describe(groups, queues, None), *corrections]
+    lines = _describe(groups, queues, None)
     report = "".join([f"{line}\n" for line in lines]).encode(errors="replace")
     loss = "; ".join(_describe(groups, queues, NAMED_QUEUES_MAX))
     consent = store.absolute() / f"{CONSENT_PREFIX}{zlib.crc32(report):08x}"
@@ -367,24 +359,12 @@ def _require_consent(
             if other.exists() and any(each.is_cut for each in groups):
                 fsync.write(other / NOTICE_FILE, b"")
         fsync.write(store / LOSS_FILE, report)
-        costs = [f"may lose {loss}"] * bool(loss) + [f"relies on {each}" for each in corrections]
         raise LossNotAccepted(
-            f"{damage}; no other node has a copy, and going on {', and '.join(costs)} (see {store / LOSS_FILE}): "
-            f"restore a backup, or go on {'all the same' if corrections else 'without them'}: "
+            f"{damage}; no other node has a copy, and going on may lose {loss} (see {store / LOSS_FILE}): "
+            "restore a backup, or go on without them: "
             f"run `touch {shlex.quote(str(consent))}` and start again"
         )
-    if loss:
-        logger.error("as its operator has accepted, this node may have lost %s", loss)
-    for each in corrections:
-        logger.warning("as its operator has accepted, this node relies on %s", each)
-
-
-def _describe_guess(guess: Guess) -> str:
-    owner = "the definitions" if guess.group == METADATA_GROUP else f"shard {guess.group}"
-    return (
-        f"one corrected bit in row {guess.key.hex()} of the checkpoint of {owner}, "
-        f"which only a checksum supports: wider damage passes for such a bit once in {guess.odds:,} times"
-    )
+    logger.error("as its operator has accepted, this node may have lost %s", loss)
 
 
 def _describe(

@@ -137,6 +137,14 @@ except ImportError:  # installed without a compiler
     fill = fill_reference
 
 
+def has_like_stamp(stamped: bytes, at: int, stamp: bytearray) -> bool:
+    """Whether another sector of the block names the same record as a stamp that would stand at this offset."""
+    block = at - at % BLOCK_BYTES
+    places = range(block + SECTOR_BYTES - _WORD.size, block + BLOCK_BYTES, SECTOR_BYTES)
+    others = {_WORD.unpack_from(stamped, place)[0] % _SEQUENCE_MODULUS for place in places if place != at}
+    return _WORD.unpack(stamp)[0] % _SEQUENCE_MODULUS in others
+
+
 def matches_seal(stamped: bytearray) -> bool:
     """Whether the blocks of a record have a seal, and are as they were written."""
     unsealed = stamped.copy()
