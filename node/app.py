@@ -51,6 +51,7 @@ from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import make_core, session_options
+from node.runtime.damage.room import RoomKeeper
 from node.runtime.default_user import DefaultUser
 from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
 from node.runtime.fallbacks import fallback_warnings
@@ -477,6 +478,18 @@ class Node:
         self._core.host.store_repair.on_rewrite = scrubber.on_rewrite
         self._queries.serve(Scrub, partial(answer_scrub, scrubber.begin, scrubber.status))
 
+    def _start_room_keeper(self) -> None:
+        """Before any peer sends a copy."""
+        keeper = RoomKeeper(
+            self._core.host,
+            self._environment,
+            self._resync_task,
+            queries=self._queries,
+            free_bytes_min=self._config.disk_free_bytes_min,
+            wake=self._driver.wake,
+        )
+        self._spawn(keeper.run())
+
     def _build_local_stats(self) -> LocalStats:
         config = self._config
         self._queries.serve(DiskUse, partial(answer_disk_use, self._environment.space, self._writer))
@@ -503,6 +516,7 @@ class Node:
     async def _serve(self) -> None:
         """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
         self._start_trace_export()
+        self._start_room_keeper()
         await self._start_network()
         self._alarms.start(self._driver)
         self._driver.start()

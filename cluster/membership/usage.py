@@ -34,6 +34,7 @@ class Usage:
     Args:
         load: by shard: messages a second, in which an entry counts as several; smoothed.
         stored: by shard: the bytes of one replica.
+        stored_at_leader: by shard that another member leads: what a copy of it would take.
         free: by member: the bytes that it can store before its disk alarm.
         evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
         recently_low_members: the members that are low on disk, or were lately. They get no replica that could wait.
@@ -56,6 +57,7 @@ class Usage:
     obstacles: dict[int, int] = field(default_factory=dict)
     unsettled: frozenset[int] = frozenset()
     own_messages_per_s: int = 0
+    stored_at_leader: dict[int, int] = field(default_factory=dict)
 
     def size_of(self, gid: int) -> int:
         return self.live.get(gid, self.stored.get(gid, 0))

@@ -186,8 +186,18 @@ class Host:
             self.node, groups, self.peers, clock, messenger, unrecovered=self.replicas.count_unrecovered
         )
         lock = self.consistency_check.resync_lock
+        self.store_repair = StoreRepair(
+            groups, self.peers, store, lock, unrecovered=self.replicas.leaders_of_unrecovered
+        )
         self.repair = EntryRepair(
-            groups, self.peers, store, clock, messenger=messenger, write=self.open.write, lock=lock
+            groups,
+            self.peers,
+            store,
+            clock,
+            messenger=messenger,
+            write=self.open.write,
+            lock=lock,
+            store_repair=self.store_repair,
         )
         self.senders = SnapshotSenders(
             groups,
@@ -207,7 +217,6 @@ class Host:
             bytes_per_s_max=rate,
             messenger=messenger,
         )
-        self.store_repair = StoreRepair(groups, self.peers, store, lock)
 
     def _build_runners(self, frames: EffectCodec) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger

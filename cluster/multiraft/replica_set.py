@@ -81,13 +81,19 @@ class ReplicaSet:
         )
 
     def count_unrecovered(self) -> int:
-        """In how many groups an earlier store of this node may have entries that the group cannot do without.
+        return len(self.leaders_of_unrecovered())
+
+    def leaders_of_unrecovered(self) -> dict[int, int]:
+        """By each group that may need entries which an earlier store of this node has. 0: no leader is known.
 
         The roster does not tell: a node keeps a vote that is to move until the shard's leader has moved it. Only a
         status shows that it has none.
         """
         recovering = {gid for gid, group in self.groups.items() if group.raft.is_recovering_on_disk}
-        return len(recovering | {gid for gid, gateway in self.gateways.items() if not gateway.term})
+        unheard = {gid for gid, gateway in self.gateways.items() if not gateway.term}
+        leaders = {gid: self.handles[gid].leader for gid in sorted(recovering | unheard)}
+        # The gateway of a voter gets no status, so only its replica knows the leader.
+        return leaders | {gid: self.groups[gid].leader for gid in recovering if not leaders[gid]}
 
     def _is_needed_as_voter(self, group: Group) -> bool:
         if group.state is MUTE:

@@ -18,6 +18,7 @@ from cluster.raft import damaged_entries
 from cluster.raft.membership import is_voter, members
 from cluster.repair.decision import Copy, Extent, Need, Situation, Step, decide
 from cluster.repair.resync import ResyncLock
+from cluster.repair.store_repair import StoreRepair
 from cluster.replication import hollow, roster_register
 from cluster.replication.envelope import RepairReply, RepairRequest
 from cluster.replication.group import Group
@@ -52,6 +53,7 @@ class PendingRepair:
         members_asking: those that request it too. Until they have applied it, they answer no request for it.
         need: as of the last request.
         awaits_rebuild: only a rebuild gets this replica past it, and the group cannot do without the replica now.
+        awaits_room: the group could do without it, but the disk has no room for the rebuild.
         is_beyond_repair: this replica must apply it, all peers run, none has supplied it, and no voter is past it.
         is_awaited: False if only the scrubber has asked. Such a repair ends before the entry would be given up.
     """
@@ -65,6 +67,7 @@ class PendingRepair:
     members_asking: dict[int, None] = field(default_factory=dict)
     need: Need = Need.READER
     awaits_rebuild: bool = False
+    awaits_room: bool = False
     is_beyond_repair: bool = False
     is_awaited: bool = True
 
@@ -84,6 +87,7 @@ class OverdueRepair:
     away: tuple[int, ...]
     awaits_rebuild: bool
     is_beyond_repair: bool
+    awaits_room: bool = False
 
 
 class EntryRepair:
@@ -99,6 +103,7 @@ class EntryRepair:
         messenger: Messenger,
         write: Callable[[Group, GroupOutput], None],
         lock: ResyncLock,
+        store_repair: StoreRepair,
     ) -> None:
         """`write` is `OpenTurn.write`."""
         self._groups = groups
@@ -108,6 +113,7 @@ class EntryRepair:
         self._messenger = messenger
         self._write = write
         self._lock = lock
+        self._store_repair = store_repair
         self.pending: dict[tuple[int, int], PendingRepair] = {}
         self.received: list[tuple[int, int]] = []  # to be stored with this turn
         self._last_source_peer = 0  # it had the last copy, and is asked first: members that lag do not answer
@@ -177,7 +183,13 @@ class EntryRepair:
                 silent = tuple(node for node in repair.holders if node not in repair.members_without_copy)
                 away = tuple(node for node in silent if node not in repair.members_asking) or silent
                 yield OverdueRepair(
-                    gid, index, repair.since_ms, away, repair.awaits_rebuild, repair.is_beyond_repair
+                    gid,
+                    index,
+                    repair.since_ms,
+                    away,
+                    repair.awaits_rebuild,
+                    repair.is_beyond_repair,
+                    repair.awaits_room,
                 )
 
     def tick(self, roster: Roster) -> None:
@@ -258,11 +270,12 @@ class EntryRepair:
             need=need,
             is_running=True,
             has_vote=not group.raft.recovering,
+            has_room=need is not Need.APPLY or self._store_repair.has_room(),
             is_first=not self._lock.is_promised()
             and all(node > group.node for node in repair.members_asking if node in repair.holders),
         )
         step = decide(situation)
-        repair.awaits_rebuild = step is Step.WAIT
+        repair.awaits_rebuild, repair.awaits_room = step is Step.WAIT, step is Step.AWAIT_ROOM
         repair.is_beyond_repair = need is Need.APPLY and self._is_beyond_repair(repair)
         is_paused = (
             group.raft.ticks < group.raft.no_campaign_until

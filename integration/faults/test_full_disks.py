@@ -14,7 +14,8 @@ import pika
 import pytest
 
 from integration.backup.commands import api_url
-from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
+from integration.helpers.disk_damage import BLOCK_BYTES, store_of
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 from node.cli.main import main
@@ -248,3 +249,40 @@ def test_command_in_the_alarm_frees_what_no_consumer_does(
             (command,) = wait_for(lambda: re.findall("`warren ([^`]*)`", disk_alarm(node)), ANSWER_S_MAX)
             assert main(shlex.split(command.replace(" -- ", f" --url {api_url(node)} -- "))) == 0
             assert wait_for(lambda: not disk_alarm(node), ANSWER_S_MAX)
+
+
+@pytest.mark.long
+@not_relayed("it damages the store under a replica")
+@pytest.mark.parametrize("is_kept", [False, True], ids=["the peers have all", "it may have a last copy"])
+def test_damaged_store_and_its_successor_never_fill_the_disk(
+    tmp_path: Path, small_disk: Path, *, is_kept: bool
+) -> None:
+    subprocess.run(["mount", "-o", "remount,size=470m", str(small_disk)], check=True)
+    cluster = Cluster(tmp_path / "cluster", settings={**SETTINGS, "scrub_bytes_per_s_max": "32MiB"})
+    one, _, small = cluster.nodes
+    (small.home / "data").symlink_to(small_disk)
+    quarantine = small_disk / "store.damaged"
+
+    def awaits_room() -> bool:
+        with contextlib.suppress(OSError):
+            return any("no room for them beside" in each["text"] for each in small.status()["alarms"])
+        return False
+
+    with cluster:
+        publish(one, 300)
+        assert cluster.wait_caught_up(1, small)
+        small.stop()
+        if is_kept:
+            store_of(small).rename(quarantine)  # without the label of its cluster
+        else:
+            with (store_of(small) / "data.mdb").open("r+b") as file:
+                file.write(bytes(2 * BLOCK_BYTES))
+        small.start()
+        assert wait_for(awaits_room, READY_S_MAX), small.log()
+        publish(one, 5)
+        if is_kept:
+            assert "which is kept" in small.log() and awaits_room()
+            shutil.move(quarantine, tmp_path / "other disk")
+        cluster.wait_recovered(2 * READY_S_MAX)
+        assert not quarantine.exists() and cluster.counts("bulk", small) == (305, 0)
+        assert "MiB are free" not in small.log() and "Traceback" not in small.log()

@@ -104,6 +104,7 @@ class UsageReports(ControlLoop):
         for shard, load, stored_bytes in report.shards:
             if shard in handles and handles[shard].leader == node:
                 usage.load[shard], usage.stored[shard] = load, stored_bytes
+                usage.stored_at_leader[shard] = stored_bytes
 
     def _measure_load(self) -> None:
         """A new leader goes on from the figure of the last one."""

@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from cluster.backup.restore import FOUNDER_NODE_ID
@@ -84,7 +85,10 @@ class Bootstrap:
         self._tls = tls
         self._store_directory = config.data / "store"
         self._opener = StoreOpener(
-            self._store_directory, self._open_environment, cache_bytes_max=config.cache_bytes_max
+            self._store_directory,
+            self._open_environment,
+            cache_bytes_max=config.cache_bytes_max,
+            free_bytes_min=config.disk_free_bytes_min,
         )
         self._restored_start = RestoredStart(config, directory)
         self._restored_start.resume()
@@ -163,6 +167,9 @@ class Bootstrap:
         self.peer_states = host.peers
         self._reached_version = lambda: host.upgrade.reached
         self._newest_boot = host.newest_boot
+        host.store_repair.has_room = partial(
+            self.environment.space.has_room_for_copy, self._config.disk_free_bytes_min
+        )
         return ResyncTask(host.replicas, host.peers, host.repair, self.store, self._cluster_records)
 
     def request_check(self, error: StoreError) -> bool:
@@ -340,7 +347,14 @@ class Bootstrap:
         for directory in quarantined(self._store_directory):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
-        rebuild_store(self._store_directory, self._open_environment, self.local.roster, set_reason, must_stop)
+        rebuild_store(
+            self._store_directory,
+            self._open_environment,
+            self.local.roster,
+            set_reason,
+            must_stop,
+            free_bytes_min=self._config.disk_free_bytes_min,
+        )
         if self._directory_history.is_trusted:
             logger.warning(
                 "%s is used as it is, because it has the file %r", self._store_directory, TRUST_FILE

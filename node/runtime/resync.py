@@ -121,6 +121,21 @@ class ResyncTask:
         """Persist the final marks. No other thread may write any more."""
         self._save_marks()
 
+    def may_have_last_copy(self) -> bool:
+        """Whether no quarantined store could be deleted, even if the peers had all that they know of."""
+        record = self._cluster_records.bootstrap_record
+        assert record is not None
+        labels = map(cluster_of, quarantined(self._store_directory))
+        return bool(self._unrepaired) or record.cluster not in labels
+
+    def discard_quarantines(self) -> None:
+        """Carry out `Step.DISCARD`, unless other work is under way. Those that may have a last copy stay."""
+        if self._background_job is None or self._background_job.done():
+            logger.info(
+                "the other nodes have passed a scrub, so the store in quarantine makes room for its successor"
+            )
+            self._run_in_thread(self._end_quarantines, 0)
+
     def _lacks(self, gid: int, index: int) -> bool:
         """Whether an entry still waits for its repair, which this read requests."""
         if (group := self._replicas.groups.get(gid)) is None:
@@ -244,6 +259,8 @@ def rebuild_store(
     roster: Roster,
     set_reason: Callable[[str], object],
     must_stop: Callable[[], bool] = lambda: False,
+    *,
+    free_bytes_min: int = 0,
 ) -> None:
     """Begin a new store with the intact parts of the one that the last process has quarantined, if there is one.
 
@@ -268,7 +285,13 @@ def rebuild_store(
         try:
             first = partial(first_configuration_of, roster)
             rebuilt = rebuild.rebuild(
-                directory, store, open_copy, first, peer_count=peer_count, progress=progress
+                directory,
+                store,
+                open_copy,
+                first,
+                peer_count=peer_count,
+                free_bytes_min=free_bytes_min,
+                progress=progress,
             )
         except rebuild.RebuildCancelled:
             logger.info("the rebuild from %s is stopped, and begins again at the next start", directory)

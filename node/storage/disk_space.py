@@ -11,16 +11,13 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from node.storage.allocation import UNRESERVED_BYTES, allocate, allocated_bytes, available_bytes, open_fd
 from node.storage.errors import DiskFull, converting_lmdb_errors
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS, Journal
 from node.storage.lmdb.meta_table import MetaTable
 from node.storage.sparse_file import SparseFile
-
-if TYPE_CHECKING:
-    from node.storage.environment import Environment
 
 RESERVE_SEGMENTS = SEGMENTS + 6
 """Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
@@ -129,6 +126,12 @@ class DiskSpace:
         self.low_bytes = min(self._reserve_bytes, largest // 4)
         self.update()
 
+    def has_room_for_copy(self, free_bytes_min: int) -> bool:
+        """Whether a second store with the same data fits beside this one. Raises OSError."""
+        segment_bytes = self._journal.segment_bytes
+        size_bytes = self.used_bytes + SEGMENTS * segment_bytes
+        return size_bytes <= spare_bytes(self._file, free_bytes_min, segment_bytes)
+
     def shrink(self) -> Iterator[int]:
         """Give the unused space back, except for the reserve. See `SparseFile.punch`; it also raises StoreError."""
         self.refresh()
@@ -192,13 +195,6 @@ def spare_bytes(path: Path, free_bytes_min: int, segment_bytes: int = SEGMENT_BY
     disk = os.statvfs(path)
     low_bytes = min(RESERVE_SEGMENTS * segment_bytes, disk.f_blocks * disk.f_frsize // 4)
     return available_bytes(path) - max(free_bytes_min, low_bytes) - ALARM_MARGIN_SEGMENTS * segment_bytes
-
-
-def has_room_for_copy(environment: "Environment", free_bytes_min: int) -> bool:
-    """Whether a second store with the same data fits beside an open one."""
-    segment_bytes = environment.journal.segment_bytes
-    size_bytes = environment.space.used_bytes + SEGMENTS * segment_bytes
-    return size_bytes <= spare_bytes(environment.path, free_bytes_min, segment_bytes)
 
 
 def require_room(path: Path, size_bytes: int, free_bytes_min: int, segment_bytes: int) -> None:

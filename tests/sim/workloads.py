@@ -161,7 +161,8 @@ def rebuilds(seed: int, mode: str = "safety") -> Run:
 
 
 def damage(seed: int, mode: str = "safety") -> Run:
-    run = Run(seed, mode, has_fixed_members=True, nodes=3, traits={"spared stores"})
+    traits = {"spared stores", "full disks"} if seed % 3 == 2 else {"spared stores"}
+    run = Run(seed, mode, has_fixed_members=True, nodes=3, traits=traits)
     limits = run.limits
     limits.faults |= dict.fromkeys(
         ("crash", "crash_mid_turn", "crash_all", "sync_fails", "lose_disk", "old_disk"), 0
@@ -210,7 +211,9 @@ WORKLOADS: dict[str, Workload] = {
     "links": _mix("a chain of shovels in two clusters", links),
     "republishing": _mix("workers publish their jobs again, through wait queues and links", republishing),
     "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),
-    "damage": _mix("damage on several nodes at once, beside lost disks", damage),
+    "damage": _mix(
+        "damage on several nodes at once, beside lost disks; every third seed has full disks", damage
+    ),
     "memory": _mix("greedy clients fill small nodes, and an operator follows the alarm", memory),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(

@@ -77,7 +77,7 @@ def test_wider_damage_that_passes_the_search_is_a_named_loss(
     (store / file).write_bytes(data.replace(right, damaged))
     with pytest.raises(LossNotAccepted, match=r"may lose .* in shard 1"):
         read(store)
-    assert wrong not in (store / file).read_bytes()
+    assert (store / file).read_bytes()[data.rindex(right) :].startswith(damaged)
 
 
 def forget_journal(store: Path) -> None:

@@ -40,6 +40,7 @@ LOGGERS = {
     ],
     "disk": [
         "node.runtime.damage.opening",
+        "node.runtime.damage.room",
         "node.runtime.damage.sole_copy",
         "node.storage.bit_flips",
         "node.runtime.resync",

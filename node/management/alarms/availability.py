@@ -61,6 +61,8 @@ def _readiness_remedy(context: AlarmContext) -> str:
         return remedy
     if Health.LOW_ON_DISK in context.health.own_shortage():
         return "make room on its disk"
+    if context.view.cluster.awaits_room():
+        return "follow the alarm healing"
     return "wait until it has caught up"
 
 
@@ -79,7 +81,10 @@ def check_leaders(context: AlarmContext) -> Iterator[Finding]:
     silent = health.silent_peers()
     by_absent: dict[str, list[int]] = {}
     for gid, group in context.view.cluster.groups.items():
-        if not group.leader and context.now_ms - context.onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
+        # A replica that is still being copied serves no client, but may well know the leader.
+        replica = context.view.cluster.replicas.get(gid)
+        has_leader = group.leader or (replica is not None and replica.leader)
+        if not has_leader and context.now_ms - context.onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
             down = [each for each in group.configuration.voters if each in silent]
             by_absent.setdefault(context.list_nodes(down) or "none", []).append(gid)
     for absent, gids in by_absent.items():
@@ -101,5 +106,11 @@ def check_recovery(context: AlarmContext) -> Iterator[Finding]:
         # After a start, it takes a moment to reach the peers that run.
         if outage.stopped and context.now_ms - context.onsets.note("healing") > LEADERLESS_MS_MAX:
             yield Finding(f"{problem};", outage.explain(list(outage.stopped)))
+        elif cluster.awaits_room():
+            yield Finding(
+                f"{problem}, but the disk has no room for them beside the store in quarantine:",
+                "add space, or move store.damaged to another disk; or keep the other nodes running: "
+                "once they have passed a scrub, this node deletes that store, unless its log says that it is kept",
+            )
         else:
             yield Finding(f"{problem}:", "wait, and keep the other nodes running")

@@ -69,6 +69,8 @@ def check_overdue_repairs(context: AlarmContext) -> Iterator[Finding]:
                 "this node rebuilds its replica once the others have a majority and the state without it: "
                 "start any nodes that are down; if that does not help, see docs/operations/recovery.md"
             )
+        elif any(one.awaits_room for one in overdue):
+            remedy = "its disk has no room for a rebuild: add space, or replace the node"
         yield Finding(problem, remedy, min(one.since_ms for one in overdue))
 
 

@@ -122,6 +122,10 @@ class ClusterView:
         """Whether this node has lost data. A copy for a planned move does not count."""
         return self._host.replicas.is_recovering
 
+    def awaits_room(self) -> bool:
+        """Whether this node copies no further, because a quarantined store takes the room."""
+        return self._host.store_repair.awaits_room
+
     def incomplete_replica_count(self) -> int:
         return sum(group.raft.recovering for group in self._host.groups.values())
 

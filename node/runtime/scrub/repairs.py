@@ -1,7 +1,7 @@
 """Repairs what the scrubber has found in the store of a serving node.
 
 A file of the WAL is flushed and filled anew. All else goes to cluster/repair/, which decides on it. This module adds
-what only the shell knows: whether a repair has reached the disk, the room for a rebuild, and the scrubs of the peers.
+what only the shell knows: whether a repair has reached the disk, and the scrubs of the peers.
 """
 
 import asyncio
@@ -10,10 +10,9 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
 from cluster.multiraft.host import Host
-from cluster.repair.decision import Copy
+from cluster.repair.decision import Copy, Step
 from node.management.queries import Queries
-from node.management.scrubs import Scrub, ask_scrub
-from node.storage.allocation import available_bytes
+from node.runtime.scrub.peer_scrubs import scrubs_since
 from node.storage.environment import Environment
 from node.storage.errors import ConfinedDamage, DamagedStore
 from node.storage.quarantine import quarantined
@@ -29,12 +28,6 @@ REWRITE_INTERVAL_S = 20
 """The time that a rewrite has to reach LMDB."""
 ENTRY_PAUSE_S = 0.01
 """Between the repairs of two entries, each of which may have megabytes."""
-SPARE_BYTES = 512 << 20
-"""Beside its data, a second store needs a WAL, a reserve and some free space."""
-
-
-def has_room_for_copy(environment: Environment) -> bool:
-    return available_bytes(environment.path) >= environment.space.used_bytes + SPARE_BYTES
 
 
 class NodeRepairs:
@@ -133,7 +126,8 @@ class NodeRepairs:
         return "this node rebuilds its store as soon as all others agree: keep them running"
 
     def _own_resync_blocker(self) -> str | None:
-        if not self._host.store_repair.may_rebuild(dict.fromkeys(self._host.peers, Copy.INTACT)):
+        step = self._host.store_repair.step_for_store(dict.fromkeys(self._host.peers, Copy.INTACT))
+        if step is Step.WAIT:
             self._peer_scrubs_since_s = None
             return (
                 "the cluster cannot do without it during a rebuild: start any nodes that are down, "
@@ -143,45 +137,31 @@ class NodeRepairs:
             return (
                 f"an earlier store is still in quarantine: check the disk, and delete {kept[0]} if it stays"
             )
-        if not has_room_for_copy(self._environment):
+        if step is Step.AWAIT_ROOM:
             return "its disk has no room for a rebuild: add space, or replace the node"
         return None
 
     async def _ask_peers_for_resync(self, damage: Damage) -> str | None:
         """Returns what stands in the way."""
         since_s = self._peer_scrubs_since_s = self._peer_scrubs_since_s or time.monotonic()
-        nodes = list(self._host.peers)
-        answers = await asyncio.gather(*[self._scrub_at(node, since_s) for node in nodes])
+        answers = await scrubs_since(self._host, self._queries, since_s)
         if obstacle := self._own_resync_blocker():
             return obstacle
         self._wake()
         self._host.idle_mode.note_activity()
         # With another reason, a replica may have diverged, which no checksum of a row shows.
         is_only_reason = not self._host.consistency_check.resync_lock.reason
-        scrubbed = {node: copy for node, (copy, _) in zip(nodes, answers, strict=True)}
+        scrubbed = {node: copy for node, (copy, _) in answers.items()}
         if not self._host.store_repair.request_rebuild(
             f"the scrub has found damage in {damage.text}", scrubbed
         ):
-            texts = [text for kind in (Copy.UNKNOWN, Copy.DAMAGED) for copy, text in answers if copy is kind]
+            texts = [
+                text
+                for kind in (Copy.UNKNOWN, Copy.DAMAGED)
+                for copy, text in answers.values()
+                if copy is kind
+            ]
             return texts[0] if texts else "it is rebuilt once all other nodes have their data: wait for that"
         if is_only_reason and damage not in self._orphan_damage_since_s:  # a copy would have that one again
             self.verdict = ConfinedDamage
         return None
-
-    async def _scrub_at(self, node: int, since_s: float) -> tuple[Copy, str]:
-        """What a peer's scrub has shown, and what to say if the rebuild waits for that peer."""
-        member = self._host.roster.members.get(node)
-        name = member.name if member is not None else f"node {node}"
-        status = await ask_scrub(self._queries, node, name, Scrub())
-        if status.error:
-            return Copy.UNKNOWN, f"its rebuild waits for a scrub of {name}: {status.error}"
-        if status.unrepaired:
-            return Copy.DAMAGED, (
-                f"it is not rebuilt until undamaged nodes lead its shards, as {name} has damage too: "
-                "if that lasts, move the messages to another cluster, or restore a backup"
-            )
-        if status.state == "idle":
-            if status.began_ago_ms is not None and status.began_ago_ms <= 1000 * (time.monotonic() - since_s):
-                return Copy.INTACT, ""
-            await ask_scrub(self._queries, node, name, Scrub(begins=True))
-        return Copy.UNKNOWN, f"it rebuilds its store once {name} has ended a scrub: wait for that"

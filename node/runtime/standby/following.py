@@ -24,7 +24,6 @@ from node.broker.metadata.sites import Retirement
 from node.broker.version import NEWEST
 from node.config.settings import Config
 from node.runtime.restore import metadata_of, retirement_of
-from node.runtime.scrub.repairs import has_room_for_copy
 from node.runtime.scrub.scrubber import Scrubber
 from node.runtime.standby.primary_client import Json, PrimaryClient, PrimaryError
 from node.storage import standby_copy
@@ -229,7 +228,11 @@ class Following:
         """The damaged copy stays until a new one is whole, because the primary may be lost meanwhile."""
         assert self.scrubber is not None
         store = self.scrubber.environment
-        if damages and self.state.state != "copying" and not has_room_for_copy(store):
+        if (
+            damages
+            and self.state.state != "copying"
+            and not store.space.has_room_for_copy(self._config.disk_free_bytes_min)
+        ):
             return "the disk has no room for a second copy: add space, or empty this standby's data directory"
         await self._in_thread(lambda: self._set_damaged(bool(damages) and store.is_open))
         return "the standby takes a new copy: make sure that it reaches the primary"
@@ -237,7 +240,7 @@ class Following:
     def _on_suspect_copy(self, _error: SuspectStore) -> None:
         """A new copy is the standby's check. The old one stays until then, as after any damage."""
         store = self._copy.store if self._copy is not None else None
-        if store is not None and has_room_for_copy(store):
+        if store is not None and store.space.has_room_for_copy(self._config.disk_free_bytes_min):
             self._thread.submit(lambda: self._set_damaged(store.is_open))
 
     async def _receive(self, request: Json) -> Outcome:

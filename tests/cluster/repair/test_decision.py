@@ -12,6 +12,7 @@ from cluster.repair.terms import EntryInDoubt, infer_terms
 UNKNOWN, INTACT, APPLIED, DAMAGED, ABSENT = Copy
 ENTRY, REPLICA, STORE = Extent
 RUNS = {"is_running": True}
+CROWDED = {"is_set_aside": True, "has_room": False}
 
 
 @pytest.mark.parametrize(
@@ -35,6 +36,15 @@ RUNS = {"is_running": True}
         (STORE, (INTACT, UNKNOWN), RUNS, Step.WAIT),
         (STORE, (DAMAGED, DAMAGED), RUNS, Step.WAIT),
         (STORE, (), RUNS, Step.WAIT),
+        (STORE, (INTACT, INTACT), RUNS | {"has_room": False}, Step.AWAIT_ROOM),
+        (ENTRY, (APPLIED, APPLIED), RUNS | {"has_room": False}, Step.AWAIT_ROOM),
+        (ENTRY, (APPLIED, UNKNOWN), RUNS | {"has_room": False}, Step.FETCH),
+        (STORE, (INTACT, INTACT), {"is_set_aside": True}, Step.REBUILD_STORE),
+        (STORE, (INTACT, DAMAGED), CROWDED, Step.DISCARD),
+        (STORE, (INTACT, INTACT), CROWDED | {"may_be_last_copy": True}, Step.AWAIT_ROOM),
+        (STORE, (INTACT, UNKNOWN), CROWDED, Step.AWAIT_ROOM),
+        (STORE, (DAMAGED, DAMAGED), CROWDED, Step.AWAIT_ROOM),
+        (STORE, (INTACT,), CROWDED, Step.AWAIT_ROOM),
     ],
 )
 def test_least_step(extent: Extent, peers: tuple[Copy, ...], more: dict[str, Any], step: Step) -> None:
@@ -77,6 +87,22 @@ def test_group_keeps_a_majority_and_its_state_if_all_running_nodes_decide_at_onc
             ]
             if gone := sum(decide(each) in (Step.REBUILD_REPLICA, Step.REBUILD_STORE) for each in situations):
                 assert 2 * (count - gone - copies.count(ABSENT)) > count and {INTACT, APPLIED} & {*copies}
+
+
+def test_group_keeps_a_majority_and_its_state_if_all_crowded_nodes_decide_at_once() -> None:
+    """A node that has set its store aside is absent for the others."""
+    discards = 0
+    for count in range(1, 6):
+        for copies in product((INTACT, DAMAGED, ABSENT), repeat=count):
+            steps = [
+                decide(Situation(extent=STORE, peers=copies[:node] + copies[node + 1 :], **CROWDED))
+                for node in range(count)
+                if copies[node] is ABSENT
+            ]
+            if Step.DISCARD in steps:
+                discards += 1
+                assert 2 * (count - copies.count(ABSENT)) > count and INTACT in copies
+    assert discards
 
 
 def test_term_is_inferred_exactly_if_only_one_log_fits() -> None:

@@ -1,8 +1,11 @@
 """Running nodes repair their damage by the least step, and give up nothing that their group needs."""
 
+from functools import partial
+
 import pytest
 
-from cluster.repair.decision import Copy
+from cluster.raft import catch_up_throttle
+from cluster.repair.decision import Copy, Step
 from cluster.replication.envelope import ResyncVote
 from tests.cluster.multiraft.hosts import ListMachine
 from tests.cluster.repair import scenes
@@ -118,3 +121,35 @@ def test_replica_counts_as_recovered_only_when_that_is_durable(monkeypatch: pyte
     )
     cluster.run(3_000)
     assert seen == {(True, True, True), (False, False, False)}
+
+
+def test_stuck_replica_stays_until_its_disk_has_room_for_a_rebuild(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, given_up = stuck_at_an_entry(monkeypatch, 3)
+    cluster.hosts[3].store_repair.has_room = lambda: False
+    cluster.run(5_000)
+    assert not given_up and [each.awaits_room for each in cluster.hosts[3].repair.overdue()] == [True]
+    cluster.hosts[3].store_repair.has_room = lambda: True
+    cluster.run(2_000)
+    assert given_up == [3]
+
+
+def test_copy_without_room_waits_until_the_peers_are_known_to_have_everything(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(catch_up_throttle, "FULL_DISK_APPEND_BYTES_MAX", scenes.ENTRY_BYTES // 2)
+    monkeypatch.setattr(catch_up_throttle, "FULL_DISK_SNAPSHOT_BYTES_MAX", scenes.ENTRY_BYTES)
+    copy, intact = scenes.Copy({}, entries=20), dict.fromkeys((1, 2), Copy.INTACT)
+    disk = copy.world.nodes[LATE].disk
+    disk.empty(GROUP, copy.hosts[1].groups[GROUP].configuration)
+    copy.world.start(LATE)
+    host = copy.hosts[LATE]
+    review = partial(host.store_repair.review_quarantine, host.roster, may_be_last_copy=False)
+    assert review(intact, has_room=False) is Step.AWAIT_ROOM, "no leader is known yet"
+    copy.run(5_000)
+    assert host.store_repair.awaits_room and disk.lacks(GROUP) and not disk.durable[GROUP].live
+    assert review({1: Copy.INTACT}, has_room=False) is Step.AWAIT_ROOM
+    assert review(intact | {copy.leader(): Copy.DAMAGED}, has_room=False) is Step.AWAIT_ROOM
+    assert review(intact, has_room=False, may_be_last_copy=True) is Step.AWAIT_ROOM
+    assert review(intact, has_room=False) is Step.DISCARD
+    assert review({}, has_room=True) is Step.REBUILD_STORE
+    copy.finish()

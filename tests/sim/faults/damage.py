@@ -2,6 +2,8 @@
 
 This part also stands in for the shells that find damage: the scrubber and the start. Like them, it leaves each
 decision to cluster/repair/.
+
+In a run with full disks, a replaced store stays in quarantine, and its successor has no room until that is deleted.
 """
 
 import random
@@ -9,9 +11,11 @@ import sys
 from functools import partial
 
 from cluster.membership.placement import first_configuration_of
+from cluster.raft import catch_up_throttle
 from cluster.repair import start, terms
 from cluster.repair.decision import Copy, Step
 from cluster.replication.turn import Turn
+from cluster.types import METADATA_GROUP
 from tests.node.parts import groups_of, health_of, host_of
 from tests.sim.checks.history import Violation
 from tests.sim.disk import Damaged, GroupImage
@@ -33,6 +37,8 @@ class Damage(Part):
         self._strikes = run.seed
         self._scrub_ms = self._chance.choice(SCRUB_MS)
         self._broken_stores: set[int] = set()  # the nodes whose damage no write removes
+        self._crowded: dict[int, dict[int, Copy]] = {}  # by node without room: its peers' scrubs since then
+        self._waiting_groups: dict[int, set[int]] = {}  # of such a node's process, as of its last turn
         self._is_settled = False
         run.world.on_turn.append(self._on_turn)
 
@@ -48,7 +54,7 @@ class Damage(Part):
 
     def _is_whole(self) -> bool:
         is_down = any(sim.process is None for sim in self._sims)
-        return not (is_down or self._broken_stores or self.run.faults.budget.ill())
+        return not (is_down or self._broken_stores or self._crowded or self.run.faults.budget.ill())
 
     # -- faults ----------------------------------------------------------------------------------------
 
@@ -89,7 +95,7 @@ class Damage(Part):
             self._damage_entries(sim, group, image.last)
             for index, _ in _term_starts(image):
                 if self._chance.random() < 0.3:
-                    sim.disk.damage(group, index)
+                    self._damage_entry(sim, group, index)
         for sim in sims:
             self._restart(sim, can_rebuild_later=self._chance.random() < 0.8)
 
@@ -109,7 +115,7 @@ class Damage(Part):
                 self.run.changes["entries damaged on all nodes"] += 1
                 for sim in (whole, *sims):
                     if index in sim.disk.images[group].log:
-                        sim.disk.damage(group, index)
+                        self._damage_entry(sim, group, index)
         for sim in sims:
             self._restart(sim)
 
@@ -122,7 +128,11 @@ class Damage(Part):
         image = sim.disk.images[group]
         rows = sorted(index for index in {*image.log, *image.live} if index <= last)
         for index in self._chance.sample(rows, min(len(rows), self._chance.choice((0, 1, 3, 10)))):
-            sim.disk.damage(group, index)
+            self._damage_entry(sim, group, index)
+
+    def _damage_entry(self, sim: SimNode, group: int, index: int) -> None:
+        sim.disk.damage(group, index)
+        self.run.world.damaged.add((group, index))  # a full disk may take its repair
 
     # -- the shells ------------------------------------------------------------------------------------
 
@@ -134,6 +144,7 @@ class Damage(Part):
             else Copy.INTACT
             for node in running
         }
+        self._crowded = dict.fromkeys(self._crowded, scrubbed)
         for node in [node for node in running if scrubbed[node] is Copy.DAMAGED]:
             sim, core = world.nodes[node], self.run.cluster.cores[node]
             world.rouse(sim)
@@ -156,8 +167,39 @@ class Damage(Part):
         if turn.resync:
             self.run.changes["rebuilt stores"] += 1
             self._replace_store(sim)
+        elif sim.id in self._crowded:
+            self._review_quarantine(sim, turn)
+
+    def _review_quarantine(self, sim: SimNode, turn: Turn) -> None:
+        host = host_of(self.run.cluster.cores[sim.id])
+        for write in turn.writes:
+            size_bytes = sum([len(entry.data) for entry in write.live_rows])
+            is_copy = write.group in self._waiting_groups.get(sim.id, ()) and sim.disk.lacks(write.group)
+            if is_copy and size_bytes > catch_up_throttle.FULL_DISK_SNAPSHOT_BYTES_MAX:
+                raise Violation("copy without room", f"n{sim.id} g{write.group} stores {size_bytes} bytes")
+        review = partial(host.store_repair.review_quarantine, host.roster, may_be_last_copy=False)
+        scrubbed = self._crowded[sim.id]
+        step = review(scrubbed, has_room=False)
+        self._waiting_groups[sim.id] = {
+            gid for gid, group in host.groups.items() if gid != METADATA_GROUP and group.raft.recovering
+        }
+        if step is Step.DISCARD:
+            self.run.changes["quarantines deleted for room"] += 1
+            self._check_superfluous(sim, scrubbed)
+        if step is not Step.AWAIT_ROOM:
+            del self._crowded[sim.id], self._waiting_groups[sim.id]
+            review(scrubbed, has_room=True)
+
+    def _check_superfluous(self, sim: SimNode, scrubbed: dict[int, Copy]) -> None:
+        peers = [each for each in self._sims if each is not sim]
+        is_whole = not any(each.disk.lacks(group) for each in peers for group in self.run.model.groups)
+        if not (is_whole and any(scrubbed.get(each.id) is Copy.INTACT for each in peers)):
+            raise Violation("quarantined store deleted", f"n{sim.id} may have had the last copy")
 
     def _replace_store(self, sim: SimNode) -> None:
+        if "full disks" in self.run.traits:
+            self.run.changes["stores replaced without room"] += 1
+            self._crowded[sim.id] = {}
         self._broken_stores.discard(sim.id)
         self.run.world.crash(sim.id)
         self.run.cluster.resync(sim)
@@ -172,6 +214,7 @@ class Damage(Part):
         self._restart(sim)
 
     def _restart(self, sim: SimNode, *, can_rebuild_later: bool = True) -> None:
+        self._waiting_groups.pop(sim.id, None)
         for group, image in list(sim.disk.durable.items()):
             peer_count = start.count_peers(self.run.cluster.roster, image.snapshot.configuration, sim.id)
             step = start.step_for_replica(self._load(image), peer_count, can_rebuild_later=can_rebuild_later)

@@ -42,7 +42,7 @@ class Faults:
         self.world.relay_trouble = run.limits.relay_trouble
         if not spares_stores:
             self._plan_damage()
-            self._disks = DiskFaults(run, self.counts)
+        self._disks = DiskFaults(run, self.counts)
         if "slow nodes" in run.traits:
             self._slow_down()
         weights = {kind: weight for kind, weight in run.limits.faults.items() if weight}

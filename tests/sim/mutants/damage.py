@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.repair import entry_repair, start, store_repair, terms
 from cluster.repair.decision import Copy, Extent, Situation, decide
 from cluster.replication import checkpoint
@@ -66,6 +67,18 @@ def damaged_entry_gets_the_term_before_it(patch: Patch) -> None:
     patch.setattr(terms, "infer_terms", infer_terms)
 
 
+def copy_ignores_its_room(patch: Patch) -> None:
+    never = property(lambda _: False, lambda _, _value: None)
+    patch.setattr(CatchUpThrottle, "awaits_room", never, raising=False)
+
+
+def quarantine_goes_before_the_peers_are_scrubbed(patch: Patch) -> None:
+    def trusting(situation: Situation) -> Situation:
+        return replace(situation, peers=(Copy.INTACT,) * 2) if situation.is_set_aside else situation
+
+    _mislead(patch, store_repair, trusting)
+
+
 MUTANTS: list[tuple[Mutant, int]] = [
     (damaged_checkpoint_costs_the_replica, 4),
     (rewrite_has_only_the_changed_rows, 12),
@@ -73,5 +86,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (replicas_wait_for_each_others_entry, 10),
     (start_gives_up_a_replica_for_any_entry, 10),
     (damaged_entry_gets_the_term_before_it, 1),
+    (copy_ignores_its_room, 2),
+    (quarantine_goes_before_the_peers_are_scrubbed, 2),
 ]
 """The mutants, each with a seed that once detected it."""
