@@ -8,14 +8,16 @@ import pytest
 from node.broker.effects import Rejection, Reply
 from node.broker.metadata.changes import ChangeKind, decode_commands
 from node.broker.queues import engine
+from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import frames
-from node.broker.queues.handlers import reconfigure
+from node.broker.queues.handlers import acks, reconfigure
 from node.broker.queues.mqtt import handlers, lifecycle, queries
 from node.broker.queues.ordering import key_order
+from node.broker.queues.state import consumer, queue
 from node.broker.queues.streams import merging
 from node.errors import AmqpError
-from tests.multiplying.work import SLACK, SLACK_LINES, play, rows_of, worst_lines
+from tests.multiplying.work import SLACK, SLACK_LINES, TURN_LINES_MAX, play, projected, rows_of, worst_lines
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Scene
 from tests.multiplying.work_table import BLOCKS, METADATA_ROWS, NONE, SHARD_ROWS, Growth
 from tests.sweeps import sweep
@@ -27,6 +29,13 @@ def _small_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     for module, name, value in (
         (engine, "ASSIGN_SLICES_MAX", 32),
         (engine, "DUE_RUNS_PER_APPLY_MAX", 32),
+        (engine, "UNPORTIONED_MAX", 64),
+        (acks, "UNPORTIONED_MAX", 64),
+        (engine, "PORTION_RUNS", 32),
+        (consumer, "PORTION_RUNS", 32),
+        (consumer, "HELD_SHIFT", 5),
+        (queue, "STEP_BLOCKS_MAX", 1),
+        (machine_rows, "STEP_DELIVERIES_MAX", 32),
         (reconfigure, "BACKFILL_RUNS_MAX", 100),
         (key_order, "LOOK_AHEAD_RUNS", 32),
         (merging, "WINDOW_WEIGHT", 64 << 10),
@@ -90,7 +99,9 @@ def test_worst_turn_grows_no_more_than_its_row_says(scene: Scene) -> None:
     few, many = scene.build(scene.small), scene.build(10 * scene.small)
     lines, excessive = [], []
     for row in rows_of(scene):
-        before, after = worst_lines(row, few), worst_lines(row, many)
+        (before, step_before), (after, step_after) = worst_lines(row, few), worst_lines(row, many)
+        if (step_lines := projected(step_before, step_after, scene)) > TURN_LINES_MAX:
+            excessive.append(f"{row.name}: a step of {step_lines:,} lines at the full size")
         excess = after - SLACK * before - SLACK_LINES
         found = next((each for each in Growth if excess <= each * 9 * scene.small), None)
         if found is not NONE:

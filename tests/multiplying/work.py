@@ -8,8 +8,9 @@ import gc
 import multiprocessing
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from itertools import pairwise
 from typing import NamedTuple
 
 from node.system.memory import tune_gc
@@ -17,6 +18,8 @@ from tests.counting import counted
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Meter, Replica, Scene
 from tests.multiplying.work_table import METADATA_ROWS, SHARD_ROWS, Row
 
+TURN_LINES_MAX = 2_500_000
+"""The budget of a turn: a quarter of a second, at the 100 ns that a line takes. Most turns end after `TURN_NS`."""
 LATER_TURNS_MAX = 3
 """Of the turns that follow a command. Later ones repeat these, with less left to do."""
 SHOWN_MS_MIN = 100
@@ -38,17 +41,31 @@ def play(row: Row, replica: Replica, meter: Meter, turns_max: int) -> Replica:
     return replica
 
 
-def worst_lines(row: Row, built: Replica) -> int:
-    turns = []
+class Lines(NamedTuple):
+    """Of the longest entry, and of the longest step, within which no turn can end."""
+
+    entry: int
+    step: int
+
+
+def worst_lines(row: Row, built: Replica) -> Lines:
+    entries, steps = [], []
 
     @contextmanager
-    def meter() -> Iterator[None]:
+    def meter() -> Iterator[Callable[[], None]]:
+        pauses = [0]
         with counted() as work:
-            yield
-        turns.append(work.lines)
+            yield lambda: pauses.append(work.lines)
+        entries.append(work.lines)
+        steps.extend([end - start for start, end in pairwise([*pauses, work.lines])])
 
     play(row, built.copy(), meter, LATER_TURNS_MAX)
-    return max(turns)
+    return Lines(max(entries), max(steps))
+
+
+def projected(before: int, after: int, scene: Scene) -> int:
+    """The lines at the scene's full size, from those at its small size and at ten times that."""
+    return after + max(after - before - SLACK_LINES, 0) * (scene.full - 10 * scene.small) // (9 * scene.small)
 
 
 class Turn(NamedTuple):

@@ -8,9 +8,10 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 from cluster.replication.state_machine import ApplyContext
+from cluster.replication.steps import Steps
 from cluster.types import Entry, EntryKind
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -40,7 +41,8 @@ BATCH = 128
 _SCATTERED_BATCH = 8
 
 Meter = Callable[[], AbstractContextManager[Any]]
-"""Measures one turn."""
+"""Measures one piece of work. It may give a function, which is called wherever that work can pause."""
+T = TypeVar("T")
 
 
 class Replica:
@@ -61,8 +63,7 @@ class Replica:
     def run(self, *batch: Parts) -> None:
         data = b"".join([part for parts in batch for part in parts])
         meta = self._append(data)
-        with self.meter():
-            self.effects += self.machine.apply(meta, data, 0)
+        self.effects += self._take(self.machine.apply_in_steps(meta, data, 0))
 
     def run_each(self, made: Iterable[Parts]) -> None:
         made = list(made)
@@ -71,17 +72,30 @@ class Replica:
 
     def end_node(self) -> None:
         meta = self._append(b"")
-        with self.meter():
-            self.effects += self.machine.origin_gone(meta)
+        self.effects += self._take(self.machine.origin_gone_in_steps(meta))
 
     def save(self) -> None:
-        with self.meter():
-            self.machine.checkpoint(full=False)
+        self._take(self._checkpoint())
+
+    def _checkpoint(self) -> Steps[None]:
+        while self.machine.take_early_rows():
+            yield
+        self.machine.checkpoint(full=False)
 
     def start(self) -> None:
         self.machine = self.machine.blank()
-        with self.meter():
-            self.machine.restore(self.rows)
+        self._take(self.machine.restore_in_steps(self.rows))
+
+    def _take(self, steps: Steps[T]) -> T:
+        with self.meter() as on_pause:
+            try:
+                while True:
+                    next(steps)
+                    if on_pause:
+                        on_pause()
+            except StopIteration as end:
+                result: T = end.value
+                return result
 
     def follow(self, turns_max: int) -> None:
         """Take the turns that the entries so far have left for later."""
@@ -146,6 +160,11 @@ class Scene(NamedTuple):
         return SIZES[self.unit][0]
 
     @property
+    def full(self) -> int:
+        """The most for which a turn must keep its budget."""
+        return DELIVERIES_MAX if self.unit == "deliveries" else 10 * self.usual
+
+    @property
     def small(self) -> int:
         return SIZES[self.unit][1]
 
@@ -157,6 +176,8 @@ class Scene(NamedTuple):
         return replica
 
 
+DELIVERIES_MAX = 1_000_000
+"""A consumer without a prefetch holds its whole backlog."""
 SIZES = {
     "backlog": (150_016, 2_304),
     "deliveries": (5_120, 256),
@@ -230,6 +251,11 @@ def _held(shard: Shard, count: int) -> None:
     _publish(shard, count)
 
 
+def _held_by_several(shard: Shard, count: int) -> None:
+    shard.run(*[attach(MANY + at, session=FIRST, prefetch=0) for at in range(3)])
+    _held(shard, count)
+
+
 def _returned(shard: Shard, count: int) -> None:
     _held(shard, count)
     shard.run(commands.resize_window(FIRST, 2), commands.requeue(FIRST, [(1, count)], failed=True))
@@ -296,6 +322,7 @@ SHARD_SCENES = (
     _scene("retaining", "backlog", _acked, x_retain_acked="1h", **_COUNTED),
     _scene("stream", "backlog", _one_by_one, x_max_age="1h", **_STREAM),
     _scene("unacked", "deliveries", _held, **_COUNTED),
+    _scene("shared", "deliveries", _held_by_several, x_consumer_timeout=HOUR_MS, **_COUNTED),
     _scene("returned", "deliveries", _returned, **_COUNTED),
     _scene("consumers", "consumers", _consumers),
     _scene("with timeouts", "consumers", _consumers, x_consumer_timeout=HOUR_MS),

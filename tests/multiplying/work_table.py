@@ -183,14 +183,14 @@ _ASSIGNED = "the caps on the windows of consumers"
 _REPLAYED = "a replay caches a fixed number of runs"
 _PARKED = "a node keeps it free for each fair queue, and counts it as used"
 _FORGET = {"named readers": SCAN}
-_RELEASE = {"unacked": EACH}
+_RELEASE = {"unacked": EACH, "shared": EACH}
 _FIND_LINK = {"consumers": SCAN}
 _DROP = {"backlog": BLOCKS, "deliveries": SCAN}
 _DISCARD = {"backlog": BLOCKS, "returned": EACH}
 _SEARCH = {"backlog": BLOCKS, "returned": SCAN}
 _BACKFILL = {"backlog": BLOCKS, "deliveries": SCAN, "consumers": SCAN}
 _SEAL = {"consumers": EACH}
-_ENDS_ALL = dict.fromkeys(("consumers", "queues", "sessions", "unacked"), EACH)
+_ENDS_ALL = dict.fromkeys(("consumers", "queues", "sessions", "unacked", "shared"), EACH)
 
 SHARD_ROWS = (
     Row(K.ENQUEUE, lambda _: enqueue([Q], 3, records(3)), _PUBLISH),
@@ -266,7 +266,11 @@ SHARD_ROWS = (
     Row(K.MESSAGE_OP, _message_op(MessageAction.MOVE, OTHER), _SEARCH, "move"),
     Row(K.TICK, lambda _: commands.tick()),
     Row(
-        K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due", _PARKED
+        K.TICK,
+        _wait,
+        {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH, "shared": EACH},
+        "when all is due",
+        _PARKED,
     ),
     Row(K.SYNC_POINT, lambda _: commands.sync_point(1)),
     Row(K.SYNC_POINT, lambda _: query_pending_supply(1, FIRST), {}, "for a drain"),
@@ -355,7 +359,7 @@ SHARD_ROWS = (
     ),
     Row(K.HAND_OVER, lambda _: mqtt.move_to_member_queue(FIRST, [(1, 2)], OTHER)),
     Row(None, Replica.end_node, _ENDS_ALL, "a node dies"),
-    Row(None, _save, {"backlog": BLOCKS, "unacked": SCAN, "consumers": SCAN}, "a checkpoint"),
+    Row(None, _save, {"backlog": BLOCKS, "deliveries": SCAN, "consumers": SCAN}, "a checkpoint"),
     Row(
         None,
         Replica.start,

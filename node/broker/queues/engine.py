@@ -19,7 +19,7 @@ from node.broker.queues.kind import Ranges
 from node.broker.queues.removal import total_count
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
-from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer import PORTION_RUNS, UNPORTIONED_MAX, Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.id_pool import IdPool
 from node.broker.queues.state.id_timers import DedupIdTimers
@@ -35,6 +35,8 @@ ASSIGN_SLICES_MAX = 8192
 """Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry."""
 DUE_RUNS_PER_APPLY_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
+STEP_DUE_RUNS_MAX = 128
+"""The same for one step."""
 RETRIED_RUNS_MAX = 100_000
 """While so many returned runs are ready in a queue, no delayed ones become ready."""
 UNSAVED_LANES_MAX = 1_024
@@ -320,6 +322,35 @@ class Engine:
             self.dirty.touched[queue.uid] = None
         return runs
 
+    def needs_portions(self, queue: Queue, delivery_count: int) -> bool:
+        """Whether so many deliveries leave their consumers in portions. The reader of a stream has a small window."""
+        is_long = delivery_count > UNPORTIONED_MAX and queue.kind.HAS_COMPETING_CONSUMERS
+        return is_long and self.version >= Behaviour.RELEASE_1_3
+
+    def end_portion(self, queue: Queue) -> Steps[None]:
+        """Nobody is served before the last portion, or the first messages would be delivered again meanwhile."""
+        self.refcounts.release(queue, queue.gone)
+        queue.gone = []
+        yield
+
+    def take_back_most(self, queue: Queue, leaving: list[Consumer], *, failed: bool) -> Steps[None]:
+        """Take back the deliveries of consumers that are about to end, until only a step's worth is left.
+
+        Their messages alternate in the queue. So each round takes some from all, and changes only a few blocks.
+        """
+        runs: list[Run] = []
+        while self.needs_portions(queue, sum([each.unacked for each in leaving])):
+            leaving = [each for each in leaving if each.unacked]
+            share = max(PORTION_RUNS // len(leaving), 1)
+            for consumer in leaving:
+                runs += self.release(consumer, queue, consumer.oldest_ids(share))
+                if 2 * len(runs) >= PORTION_RUNS:
+                    queue.kind.take_back(queue, self, runs, failed=failed)
+                    runs = []
+                    yield from self.end_portion(queue)
+        if runs:
+            queue.kind.take_back(queue, self, runs, failed=failed)
+
     def recall_read_ahead(self) -> None:
         """Recall the read-ahead messages that other consumers could have at once."""
         for uid in self.starved_queues:
@@ -398,10 +429,10 @@ class Engine:
         if self.version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
             due.sort()
         for uid in due:
-            self._on_timer(self.queues[uid])
+            yield from self._on_timer(self.queues[uid])
             yield
 
-    def _on_timer(self, queue: Queue) -> None:
+    def _on_timer(self, queue: Queue) -> Steps[None]:
         now = self.now
         if queue.kind.ignores_early_timers and not 0 < queue.next_due() <= now:
             return
@@ -415,22 +446,33 @@ class Engine:
         ready_count = queue.ready_count
         queue.kind.on_timer(queue, now)
         if queue.delayed.count:
-            self.unsaved_runs += queue.release_delayed(
-                now, self._delayed_release_budget(queue), may_reorder=self.version >= Behaviour.RELEASE_1_3
-            )
-        if not (queue.has_timeouts and self._time_out_overdue(queue) and self.auto_delete(queue)):
+            yield from self._release_delayed(queue)
+        has_timed_out = queue.has_timeouts and (yield from self._time_out_overdue(queue))
+        if not (has_timed_out and self.auto_delete(queue)):
             self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
             if queue.by_priority and queue.ready_count < ready_count:
                 self.observer.opened_lanes.setdefault(queue.uid, 0)
 
-    def _time_out_overdue(self, queue: Queue) -> bool:
+    def _release_delayed(self, queue: Queue) -> Steps[None]:
+        left, may_reorder = self._delayed_release_budget(queue), self.version >= Behaviour.RELEASE_1_3
+        while left > 0:
+            released = queue.release_delayed(self.now, min(left, STEP_DUE_RUNS_MAX), may_reorder=may_reorder)
+            self.unsaved_runs += released
+            left -= released
+            if released < STEP_DUE_RUNS_MAX:
+                return
+            yield
+
+    def _time_out_overdue(self, queue: Queue) -> Steps[bool]:
         """Returns whether there were any."""
         overdue = [
             consumer
             for consumer in queue.consumers.by_key.values()
             if consumer.timeout_ms and 0 < consumer.deadline() <= self.now
         ]
-        for consumer in sorted(overdue, key=lambda each: each.key):
+        overdue.sort(key=lambda each: each.key)
+        yield from self.take_back_most(queue, overdue, failed=False)
+        for consumer in overdue:
             self.time_out(consumer, queue)
         return bool(overdue)
 
@@ -513,11 +555,15 @@ class Engine:
             self.observer.give_up(queue.uid)
         else:
             queue.count_deletion()
-        self.refcounts.release(queue, queue.gone + queue.unpacked_runs())
+        runs = queue.gone + queue.unpacked_runs()
+        if len(runs) > UNPORTIONED_MAX:
+            self.refcounts.release_later(runs)
+        else:
+            self.refcounts.release(queue, runs)
         self._release_blocks(chain(queue.blocks_to_release, queue.blocks()))
         if not queue.is_sealed:
             for _, consumer in sorted(queue.consumers.by_key.items()):
-                consumer.release(1, consumer.next_id)
+                consumer.release_all()
                 if consumer.attached:
                     self.effects.cancel(consumer)
                 self.consumers.remove(consumer, queue)

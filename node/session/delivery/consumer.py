@@ -20,6 +20,7 @@ from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
+from node.broker.queues.state.consumer import UNPORTIONED_MAX
 from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
@@ -173,7 +174,7 @@ class AckBatcher:
             is_bulk = len(holders) >= BULK_ACKS_MIN and self._node.has_version(group, Capability.BULK_ACKS)
             acks: list[int] = []
             for holder, ranges in holders.items():
-                if is_bulk and len(ranges) == 1:
+                if is_bulk and len(ranges) == 1 and ranges[0][1] - ranges[0][0] < UNPORTIONED_MAX:
                     acks += (holder, *ranges[0])
                 else:
                     parts += commands.settle(holder, ranges)

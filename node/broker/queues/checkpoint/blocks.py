@@ -31,7 +31,8 @@ from node.broker.version import Behaviour
 TAKEN_COUNT = struct.Struct(">I")
 INTERNED_BLOCKS_MAX = 64
 INTERNED_BLOCK_BYTES_MAX = 1024
-"""After a fanout, many queues have the same one block. So many recent ones of this size share their tables."""
+INTERNED_SECTIONS_MAX = 8
+"""After a fanout, many queues have the same few blocks. So many recent sets of this size share their tables."""
 
 
 def all_rows(queue: Queue, blocks: Blocks) -> Iterator[tuple[bytes, bytes]]:
@@ -87,16 +88,22 @@ def pack(queue: Queue, version: int) -> Blocks:
 
 def _intern_blocks(values: Blocks) -> Blocks:
     """Return the same values. Other queues may have that object too, so it must not change."""
-    if len(values) == 1 and len(values.get((READY_BLOCK, 0), ())) == 1:
-        ((number, block),) = values[READY_BLOCK, 0].items()
-        if len(block) <= INTERNED_BLOCK_BYTES_MAX:
-            return _interned_single_block(number, block)
-    return values
+    if not 0 < len(values) <= INTERNED_SECTIONS_MAX:
+        return values
+    blocks = []
+    for section, by_number in values.items():
+        if (
+            len(by_number) > INTERNED_SECTIONS_MAX
+            or sum(map(len, by_number.values())) > INTERNED_BLOCK_BYTES_MAX
+        ):
+            return values
+        blocks.append((section, tuple(by_number.items())))
+    return _interned_blocks(tuple(blocks))
 
 
 @lru_cache(INTERNED_BLOCKS_MAX)
-def _interned_single_block(number: int, block: bytes) -> Blocks:
-    return {(READY_BLOCK, 0): {number: block}}
+def _interned_blocks(blocks: tuple[tuple[tuple[int, int], tuple[tuple[int, bytes], ...]], ...]) -> Blocks:
+    return {section: dict(by_number) for section, by_number in blocks}
 
 
 def read_block(queue: Queue, key: bytes, value: bytes) -> None:

@@ -63,12 +63,35 @@ def add_changes(queue: Queue, rows: Rows) -> None:
         rows[QUEUE_KEY.pack(b"Q", queue.uid, PAUSE)] = _pause_value(pause) if pause else None
 
 
+def add_some_changes(queue: Queue, rows: Rows, runs_max: int) -> None:
+    """Take a part of `add_changes` ahead of it: the changed deliveries of one consumer, up to about so many runs."""
+    key = next(reversed(queue.consumers.dirty))
+    consumer = queue.consumers.by_key.get(key)
+    if consumer is None or len(consumer.dirty_chunks) <= 1:
+        _consumer_changes(queue, key, rows)
+        queue.consumers.dirty.popitem()
+        return
+    written = []
+    while consumer.dirty_chunks and runs_max > 0:
+        number, _ = consumer.dirty_chunks.popitem()
+        if chunk := consumer.chunks.get(number):
+            rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = encode_held(chunk)
+            written.append(number)
+            runs_max -= len(chunk)
+    consumer.saved_chunks = tuple(dict.fromkeys((*(_saved_chunks(queue, key) or ()), *written)))
+
+
+def _saved_chunks(queue: Queue, key: ConsumerKey) -> tuple[int, ...] | None:
+    consumer = queue.consumers.by_key.get(key)
+    if consumer is None or consumer.saved_chunks is None:  # its key may have been that of another
+        return queue.consumers.removed.get(key)
+    return consumer.saved_chunks
+
+
 def _consumer_changes(queue: Queue, key: ConsumerKey, rows: Rows) -> None:
     consumer = queue.consumers.by_key.get(key)
     chunks = consumer.chunks if consumer is not None else {}
-    saved = consumer.saved_chunks if consumer is not None else None
-    if saved is None:  # its key may have been that of another
-        saved = queue.consumers.removed.get(key)
+    saved = _saved_chunks(queue, key)
     for number in saved or ():
         if number not in chunks:
             rows[HELD_KEY.pack(b"Q", queue.uid, HELD, *key, number)] = None

@@ -5,7 +5,7 @@ from itertools import chain, islice, repeat
 
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint import header, layout, queue_rows
+from node.broker.queues.checkpoint import consumers, header, layout, queue_rows
 from node.broker.queues.checkpoint.layout import (
     EXPIRED_KEY,
     HEADER,
@@ -22,6 +22,8 @@ from node.broker.version import Behaviour
 DELETED_ROWS_BATCH_MAX = 4096
 STEP_QUEUES_MAX = 16
 """The changed queues whose rows are one step of a checkpoint."""
+STEP_DELIVERIES_MAX = 1_024
+"""If a queue has more, its changed consumers take steps of their own."""
 
 
 class DirtyQueues:
@@ -86,12 +88,22 @@ class DirtyQueues:
             self.is_save_due = True
 
     def early_rows(self, queues: Mapping[int, Queue], version: int) -> list[Row]:
-        """Return a part of `changed_rows`, while many queues have changed. Deletions go first, as there."""
-        if len(self.touched) <= STEP_QUEUES_MAX:
+        """Return a part of `changed_rows`, while that is long. Deletions go first, as there."""
+        next_queues = [queues[uid] for uid in islice(reversed(self.touched), STEP_QUEUES_MAX)]
+        long = [
+            each for each in next_queues if each.unacked_count > STEP_DELIVERIES_MAX and each.consumers.dirty
+        ]
+        if not long and len(self.touched) <= STEP_QUEUES_MAX:
             return []
         rows: Rows = dict(self._pending_rows)
         rows.update({key: None for uid, rest in self.orphans if uid in queues for key in rest})
         self._pending_rows = {}
+        if long:
+            queue = long[0]
+            count = len(rows)
+            while queue.consumers.dirty and len(rows) == count:
+                consumers.add_some_changes(queue, rows, STEP_DELIVERIES_MAX)
+            return list(rows.items()) or self.early_rows(queues, version)
         for _ in range(STEP_QUEUES_MAX):
             queue_rows.add_changes(queues[self.touched.popitem()[0]], rows, version)
         return list(rows.items())

@@ -104,6 +104,9 @@ def _change_arguments(
     reconfigure.change(
         queue, revision, queue.config.with_arguments(arguments, engine.version), meta, engine.version
     )
+    if queue.settings.delivery_limit >= 0:
+        while queue.enforce_delivery_limit(meta.ts):
+            yield
     if engine.version >= Behaviour.RELEASE_1_0:
         queue.kind.follow_settings(queue, before)
     if queue.dedup_window or queue.dedup_window.limits is not None:  # no other survives a restore

@@ -148,7 +148,17 @@ def end_sessions(engine: Engine, sessions: list[ConsumerKey], now: int, *, faile
         touched.setdefault(queue.uid, []).append(consumer)
     for uid in sorted(touched):
         yield
-        end_consumers(engine, engine.queues[uid], touched[uid], now, failed=failed)
+        queue = engine.queues[uid]
+        if engine.needs_portions(queue, queue.unacked_count):
+            leaving = [each for each in touched[uid] if not _may_be_reserved(each, queue, failed=failed)]
+            yield from engine.take_back_most(queue, leaving, failed=failed)
+        end_consumers(engine, queue, touched[uid], now, failed=failed)
+
+
+def _may_be_reserved(consumer: Consumer, queue: Queue, *, failed: bool) -> bool:
+    """Whether `end_consumers` may keep its deliveries, for its link or for its lost node."""
+    awaits_node = not failed and queue.settings.disconnected_timeout_ms > 0 and not consumer.no_ack
+    return awaits_node or consumer.link > 0
 
 
 def end_consumers(engine: Engine, queue: Queue, consumers: list[Consumer], now: int, *, failed: bool) -> None:

@@ -11,6 +11,7 @@ Invariants:
 from typing import Final
 
 from cluster.replication.state_machine import ApplyContext
+from cluster.replication.steps import Steps
 from node.broker.effects import Rejection
 from node.broker.queues import reservations
 from node.broker.queues.commands import UNLIMITED_WINDOW, MalformedCommand
@@ -61,11 +62,12 @@ def attach_link(engine: Engine, meta: ApplyContext, data: bytes, body: int, end:
         engine.follow_up(queue)
 
 
-def release_link(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def release_link(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
     uid, link = decode_u64_pair(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and link and (consumer := _consumer_of(queue, link)) is not None:
         consumer.link = 0
+        yield from engine.take_back_most(queue, [consumer], failed=False)
         engine.time_out(consumer, queue)
         may_end = queue.config.auto_delete and engine.version >= Behaviour.RELEASE_1_1
         if not (may_end and engine.auto_delete(queue)):

@@ -124,8 +124,6 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
         # The leader may be reading for the settings before these. A new range makes it begin again.
         queue.backfill_pending = (queue.backfill_pending[0], meta.index)
     queue.drop_dead_letters()
-    if settings.delivery_limit >= 0:
-        queue.enforce_delivery_limit(meta.ts)
 
 
 def next_extension(queue: Queue, entries_max: int) -> BackfillRequest | None:

@@ -238,9 +238,10 @@ def release_qos2(state: MqttState, meta: ApplyContext, data: bytes, body: int, e
         session.released = session.released or {}
         session.released.update(dict.fromkeys(packet_ids))
         state.engine.effects.reply(meta, owner.request_id)
+        number, ranges = decode_settle(data, settled, end)
         if session.stale_ids is not None:
-            deliveries.clear_stale_ids_on_pubrec(session, *decode_settle(data, settled, end))
-        acks.settle(state.engine, meta, data, settled, end)
+            deliveries.clear_stale_ids_on_pubrec(session, number, ranges)
+        acks.settle_at_once(state.engine, (meta.origin, number), ranges)
 
 
 def forget_released(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:

@@ -1,13 +1,14 @@
 """A consumer in the queue machine: its credit and its unacked deliveries."""
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterable, MutableSequence
+from collections.abc import Callable, Iterable, Iterator, MutableSequence
 from dataclasses import dataclass, field
 from enum import IntEnum
-from itertools import accumulate
+from itertools import accumulate, chain
 from operator import itemgetter
 from typing import NamedTuple
 
+from node.broker.queues.commands.consuming import range_pairs
 from node.broker.queues.commands.links import Sequences
 from node.broker.queues.state.runs import COUNT, PLAIN_TRAITS, Run, count_of, first_part, last_part
 from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
@@ -21,6 +22,10 @@ ConsumerKey = tuple[int, int]
 HELD_SHIFT = 10
 """The deliveries of a consumer are kept and saved in chunks of 2 ** HELD_SHIFT delivery ids. So to settle one of a
 million deliveries changes one chunk only."""
+PORTION_RUNS = 1 << HELD_SHIFT
+UNPORTIONED_MAX = 4 * PORTION_RUNS
+"""More deliveries than these leave their consumers in portions, between which the work can pause. Each portion is
+sorted by itself, so both numbers are part of `Behaviour.RELEASE_1_3`."""
 
 _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN_TRAITS)
 _run_of: Callable[[HeldRun], Run] = itemgetter(1)
@@ -155,6 +160,37 @@ class Consumer(CountedByOwner):
         for run in released:
             self.unacked -= run[COUNT]
         return released
+
+    def release_all(self) -> None:
+        """The caller has disposed of the runs, and removes the consumer."""
+        self.chunks, self.unacked = {}, 0
+
+    def portions(self, ranges: tuple[int, ...]) -> Iterator[tuple[int, ...]]:
+        """Cut ranges of ids into portions of about a chunk. The last one ends as the ranges do."""
+        portion: list[int] = []
+        id_count = 0
+        for start, last in range_pairs(ranges):
+            if id_count >= PORTION_RUNS:
+                yield tuple(portion)
+                portion, id_count = [], 0
+            first, low, high = start, start >> HELD_SHIFT, last >> HELD_SHIFT
+            if high - low > 1:
+                for number in [each for each in self.chunks if low <= each < high]:
+                    end = (number + 1) << HELD_SHIFT
+                    yield (*portion, first, end - 1)
+                    portion, id_count, first = [], 0, end
+            portion += (first, last)
+            id_count += max(last - first, 0) + 1
+        yield tuple(portion)
+
+    def oldest_ids(self, runs_max: int) -> tuple[int, int]:
+        """The first and the last id of some of its oldest runs. It must hold one."""
+        chunk = next(iter(self.chunks.values()))
+        first_id, run = chunk[min(runs_max, len(chunk)) - 1]
+        return chunk[0][0], first_id + run[COUNT] - 1
+
+    def all_runs(self) -> Iterator[Run]:
+        return map(_run_of, chain.from_iterable(self.chunks.values()))
 
     def held_runs(self, first: int, last: int) -> list[Run]:
         """The deliveries `first..last`, as far as it holds them."""

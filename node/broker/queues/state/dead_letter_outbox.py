@@ -5,8 +5,7 @@ letters are packed like the runs of a lane, and a lane's block is dead-lettered 
 """
 
 from bisect import bisect_right
-from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, MutableSequence, Sequence
 from enum import IntEnum
 from itertools import chain, islice, starmap
 from operator import itemgetter
@@ -14,6 +13,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
+from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 
 RUNS_PER_BLOCK = 256
 """Runs of dead letters in one block."""
@@ -76,7 +76,7 @@ class LetterLine:
     def __init__(self) -> None:
         self.run_count = self.size_bytes = 0
         self._front: list[NumberedDeadLetter] = []  # last first, so that the next is popped from the end
-        self.blocks: deque[tuple[int, bytes]] = deque()
+        self.blocks: MutableSequence[tuple[int, bytes]] = EMPTY_LIST
         self._tail: list[NumberedDeadLetter] = []
 
     def __iter__(self) -> Iterator[NumberedDeadLetter]:
@@ -113,13 +113,13 @@ class LetterLine:
         self._pack_tail()
         self.run_count += columns.record_count(block)
         self.size_bytes += size_bytes
-        self.blocks.append((first, block))
+        self.blocks += ((first, block),)
 
     def peek(self) -> NumberedDeadLetter:
         """Return the first run. There must be one."""
         if not self._front:
             if self.blocks:
-                self._front = self._unpack(*self.blocks.popleft())
+                self._front = self._unpack(*self._pop_block())
             else:
                 self._front, self._tail = self._tail, []
             self._front.reverse()
@@ -140,13 +140,20 @@ class LetterLine:
 
     def pack(self) -> None:
         if self._front:
-            self.blocks.appendleft(self._pack(self._front[::-1]))
+            self.blocks += ()
+            self.blocks.insert(0, self._pack(self._front[::-1]))
             self._front = []
         self._pack_tail()
 
+    def _pop_block(self) -> tuple[int, bytes]:
+        self.blocks = as_fifo(self.blocks)
+        first = self.blocks[0]
+        del self.blocks[0]
+        return first
+
     def _pack_tail(self) -> None:
         if self._tail:
-            self.blocks.append(self._pack(self._tail))
+            self.blocks += (self._pack(self._tail),)
             self._tail = []
 
     @staticmethod

@@ -9,6 +9,7 @@ Replicas may differ in which run is in which block: nothing depends on it.
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
 from heapq import heapify, heappop, heappush, heapreplace
 from itertools import filterfalse
 from typing import Any, Final, NamedTuple
@@ -21,6 +22,8 @@ DueRun = tuple[int, Run]
 
 BLOCK_RUNS = 1024
 """Most runs in a block. To sort and pack them takes some 2 ms."""
+SHARED_RUNS_MAX: Final = 16
+"""The queues of a fanout share a block of up to so many runs."""
 DUE_COLUMN: Final = packed.RUN_COLUMN_COUNT
 """The column that says when a run is due."""
 
@@ -159,7 +162,7 @@ class DelayedRuns:
         self.count += count
         self.size_bytes += size_bytes
         self._next_block_number = number
-        self._add_block(remainder)
+        self._add_block(remainder, _due_run_at(remainder.block, remainder.taken))
 
     def pack(self) -> None:
         """Pack the fresh runs. Smaller blocks before them are merged in, as in a binary counter."""
@@ -174,8 +177,9 @@ class DelayedRuns:
         if len(self._block_head_heap) > len(self.blocks):
             self._block_head_heap = [head for head in self._block_head_heap if head[1] in self.blocks]
             heapify(self._block_head_heap)
-        dues, runs = zip(*sorted(items), strict=True)
-        self._add_block(BlockRemainder(packed.pack(runs, dues)))
+        self._add_block(
+            *(_shared_block if len(items) <= SHARED_RUNS_MAX else _block_of)(tuple(sorted(items)))
+        )
 
     def next_due(self) -> int:
         """When the next run is due, 0: never."""
@@ -244,11 +248,9 @@ class DelayedRuns:
             self._last_due = max(dues, default=0)
         return matches
 
-    def _add_block(self, remainder: BlockRemainder) -> None:
+    def _add_block(self, remainder: BlockRemainder, head: DueRun) -> None:
         self.blocks[self._next_block_number] = remainder
-        heappush(
-            self._block_head_heap, (_due_run_at(remainder.block, remainder.taken), self._next_block_number)
-        )
+        heappush(self._block_head_heap, (head, self._next_block_number))
         self._next_block_number += 1
 
     def _take_head(self) -> DueRun:
@@ -270,6 +272,15 @@ class DelayedRuns:
 
 NO_DELAYED: Final = DelayedRuns()
 """Shared by the queues that have never had a delayed run; see `Queue.ensure_delayed`."""
+
+
+def _block_of(items: tuple[DueRun, ...]) -> tuple[BlockRemainder, DueRun]:
+    """Pack sorted runs. Also returns the first."""
+    dues, runs = zip(*items, strict=True)
+    return BlockRemainder(packed.pack(runs, dues)), items[0]
+
+
+_shared_block = lru_cache(maxsize=16)(_block_of)
 
 
 def _due_run_at(block: bytes, position: int) -> DueRun:

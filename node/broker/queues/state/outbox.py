@@ -86,7 +86,7 @@ class DeadLetterOutbox(LetterLine):
         """Remove and return the block that is next, if all its runs go by the dead letter exchange."""
         if self._front or not self.blocks or columns.bounds(self.blocks[0][1], COLUMN_COUNT - 1)[1]:
             return None
-        _, block = self.blocks.popleft()
+        _, block = self._pop_block()
         self.run_count -= columns.record_count(block)
         self.size_bytes -= packed.size_of(block)
         return block

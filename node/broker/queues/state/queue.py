@@ -8,6 +8,7 @@ from bisect import insort
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain, repeat
+from operator import itemgetter
 from typing import Any, Final
 
 from cluster.replication.steps import Steps
@@ -43,7 +44,6 @@ from node.broker.queues.state.runs import (
     FAILURES,
     FIRST,
     LOG_INDEX,
-    NO_ENTRY,
     OFFSET,
     PRIORITY,
     PRIORITY_MASK,
@@ -64,6 +64,8 @@ from node.sizes import CountedByOwner
 
 TIME_MAX = (1 << 63) - 1
 """A time that never comes. It is the highest one that fits into a row."""
+STEP_BLOCKS_MAX = 16
+"""The blocks that one step unpacks for a new delivery limit."""
 
 DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
@@ -463,13 +465,14 @@ class Queue(CountedByOwner):
             yield remainder.as_block()
 
     def _delivered_runs(self) -> list[Run]:
-        chunks = [chunk for consumer in self.consumers.by_key.values() for chunk in consumer.chunks.values()]
-        return [run for chunk in chunks for _, run in chunk if run[LOG_INDEX] != NO_ENTRY]
+        """Without those of `NO_ENTRY`, which is 0."""
+        runs = chain.from_iterable(map(Consumer.all_runs, self.consumers.by_key.values()))
+        return list(filter(itemgetter(LOG_INDEX), runs))
 
     def outstanding_runs(self, *, with_retries: bool = True) -> Iterator[Run]:
         """Yield the runs that consumers hold or that wait for a retry, in no order."""
         for consumer in self.consumers.by_key.values():
-            yield from [run for chunk in consumer.chunks.values() for _, run in chunk]
+            yield from consumer.all_runs()
         if with_retries:
             yield from (run for _, run in self.delayed.retries())
 
@@ -560,9 +563,15 @@ class Queue(CountedByOwner):
             runs = [run for run in runs if run[FAILURES] <= limit]
         return runs
 
-    def enforce_delivery_limit(self, now: int) -> None:
-        """Dead-letter the ready messages that exceed a new limit. Only returned ones can have failed."""
-        limit, blocks = self.settings.delivery_limit, []
+    def enforce_delivery_limit(self, now: int) -> bool:
+        """Dead-letter the next ready messages that exceed a new limit. Returns whether there may be more.
+
+        Only returned ones can have failed.
+        """
+        limit, blocks = self.settings.delivery_limit, list[bytes]()
+
+        def may_exceed(block: bytes) -> bool:
+            return len(blocks) < STEP_BLOCKS_MAX and columns.bounds(block, FAILURES)[1] > limit
 
         def keep_within(runs: Sequence[Run]) -> list[Run]:
             if exhausted := [run for run in runs if run[FAILURES] > limit]:
@@ -570,10 +579,12 @@ class Queue(CountedByOwner):
             return [run for run in runs if run[FAILURES] <= limit]
 
         for lane in self.in_order:
-            lane.returned.rewrite(keep_within, lambda block: columns.bounds(block, FAILURES)[1] > limit)
+            if len(blocks) < STEP_BLOCKS_MAX:
+                lane.returned.rewrite(keep_within, may_exceed)
         reason = DeathReason.DELIVERY_LIMIT
         count = sum([self._dispose_of_ready_block(block, reason, now) for block in blocks])
         self.count_exit(_EXIT_BY_DEATH_REASON[reason], count, (), blocks, is_sent=self.settings.dead_letters)
+        return len(blocks) >= STEP_BLOCKS_MAX
 
     def failures_max(self) -> int:
         """No ready message has failed more often. It unpacks no block."""

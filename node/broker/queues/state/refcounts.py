@@ -79,6 +79,7 @@ class EntryRefCounts(Mapping[int, int]):
         "_pack_threshold",
         "_uncounted_blocks",
         "_unreleased_blocks",
+        "_unreleased_runs",
         "dead",
         "is_counting",
         "recent",
@@ -90,6 +91,7 @@ class EntryRefCounts(Mapping[int, int]):
         self._pack_threshold = PACK_ENTRIES_MIN
         self._uncounted_blocks: deque[bytes] = deque()
         self._unreleased_blocks: deque[bytes] = deque()
+        self._unreleased_runs: list[Run] = []
         self._has_more_dead = False  # the last `take_dead` could not return all
         self.is_counting = False
         self.recent.uncounted_until_index = 0
@@ -176,6 +178,7 @@ class EntryRefCounts(Mapping[int, int]):
             self._uncounted_blocks.copy(),
             self._unreleased_blocks.copy(),
         )
+        other._unreleased_runs = self._unreleased_runs.copy()
         return other
 
     def add(self, runs: Iterable[Run], blocks: Iterable[bytes] = ()) -> None:
@@ -210,9 +213,18 @@ class EntryRefCounts(Mapping[int, int]):
         self._unreleased_blocks.append(block)
         self.is_counting = True
 
+    def release_later(self, runs: list[Run]) -> None:
+        """Like `release_block`, for very many runs of a queue that has ended."""
+        self._unreleased_runs += runs
+        self.is_counting = True
+
     def count_more(self) -> None:
-        """Count some of the blocks that wait. Not while an entry is applied."""
+        """Count some of the blocks and runs that wait. Not while an entry is applied."""
         recent, left = self.recent, COUNTED_RUNS_MAX
+        if self._unreleased_runs and not self._unreleased_blocks:
+            if runs := [run for run in self._unreleased_runs[-left:] if run[LOG_INDEX] != NO_ENTRY]:
+                self._unreleased_blocks.append(packed.pack(runs))
+            del self._unreleased_runs[-left:]
         while left > 0 and (blocks := self._uncounted_blocks or self._unreleased_blocks):
             sign, block = 1 if self._uncounted_blocks else -1, blocks.popleft()
             copies = 1  # the queues of a fanout have equal blocks
@@ -227,7 +239,7 @@ class EntryRefCounts(Mapping[int, int]):
                     self.dead.append(index)
         if not self._uncounted_blocks:
             recent.uncounted_until_index = 0
-        self.is_counting = bool(self._uncounted_blocks or self._unreleased_blocks)
+        self.is_counting = bool(self._uncounted_blocks or self._unreleased_blocks or self._unreleased_runs)
         self.pack()
 
     def count_all(self) -> None:
