@@ -169,7 +169,7 @@ def measure(row: Row, classes: tuple[type, ...]) -> Result:
         create(number)
     scene.wait(row.settle_s)
     before = _count(classes)
-    with _ledger() as ledger, _tracing():
+    with ledger_of_charges() as ledger, tracing():
         for number in range(WARM_UP, WARM_UP + row.count):
             create(number)
         scene.wait(row.settle_s)
@@ -200,7 +200,7 @@ def _count(classes: tuple[type, ...]) -> Counter[type]:
 
 
 @contextmanager
-def _tracing() -> Iterator[None]:
+def tracing() -> Iterator[None]:
     logging.disable()  # pytest keeps every record, and a node only its newest
     tracemalloc.start()
     try:
@@ -211,7 +211,7 @@ def _tracing() -> Iterator[None]:
 
 
 @contextmanager
-def _ledger() -> Iterator[Counter[str]]:
+def ledger_of_charges() -> Iterator[Counter[str]]:
     """The bytes that any node charges meanwhile, by name."""
     ledger: Counter[str] = Counter()
 
