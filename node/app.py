@@ -307,7 +307,11 @@ class Node:
 
     def _build_resource_alarms(self) -> None:
         self._memory_holders = MemoryHolders(
-            self._view, root=self, program_bytes=self._baseline_rss_bytes, links=self._links.manager.rows
+            self._view,
+            root=self,
+            program_bytes=self._baseline_rss_bytes,
+            links=self._links.manager.rows,
+            socket_bytes=lambda: self._memory_limit.read_charged().sockets,
         )
         context = self._core.frontend.context
         admission = self._payload_admission = Admission(
@@ -322,6 +326,7 @@ class Node:
             memory_limit=self._memory_limit,
             out_of_memory=self._out_of_memory,
             holders=self._memory_holders,
+            sockets=self._listener.buffers,
             on_failure=self._fail,
             large_bytes=lambda: context.counters.large_bytes + admission.total_bytes,
         )
@@ -420,10 +425,12 @@ class Node:
         self._http_server = AdminServer(
             build(self._status, managed, trusts_loopback=config.trust_loopback, sign_on=make_sign_on(config)),
             self._driver.rouse,
+            self._listener.buffers,
         )
         self._metrics_server = AdminServer(
             build_metrics_app(self._status, managed, is_per_object=config.metrics_per_object),
             self._driver.rouse,
+            self._listener.buffers,
         )
         self._default_user = DefaultUser(config, core, self._administration)
 

@@ -50,6 +50,7 @@ class Holder(StrEnum):
     TRANSACTIONS = auto()
     PUBLISHING = auto()
     OUTPUT = auto()
+    SOCKETS = auto()
     ROUTES = auto()
     STATISTICS = auto()
     TIMELINES = auto()

@@ -94,6 +94,7 @@ LABELS_AND_ADVICE: Final = {
     Holder.TRANSACTIONS: ("open transactions", "commit the transactions, or close their connections"),
     Holder.PUBLISHING: ("messages that are being published", "wait until these messages are stored"),
     Holder.OUTPUT: ("output that clients have not read", "close the connections that do not read"),
+    Holder.SOCKETS: ("the buffers of sockets", "close the connections that are blocked or do not read"),
     Holder.ROUTES: ("cached routes", "use fewer routing keys, and delete unused exchanges"),
     Holder.STATISTICS: ("statistics", "delete unused queues and exchanges, or close connections"),
     Holder.TIMELINES: ("trace records", "trace fewer messages, and restart the node to drop its records"),
@@ -172,7 +173,8 @@ class MemoryStatus(NamedTuple):
     """The result of a survey.
 
     Args:
-        used_bytes: resident without the pages of files, or swapped. The others add up to it, unless they exceed it.
+        used_bytes: resident without the pages of files, swapped, or charged for sockets. The others add up to it,
+            unless they exceed it.
         program_bytes: what the process used before it opened its data.
         freed_bytes: what Python keeps for new objects.
         holders: the largest first. That of delayed messages includes what is kept free for them.
@@ -223,14 +225,22 @@ class MemoryHolders:
 
     Args:
         root: the object from which all state of the process is reached.
+        socket_bytes: what its container is charged for socket buffers.
 
     Attributes:
         last: the newest survey that is complete.
     """
 
     def __init__(
-        self, view: NodeView, *, root: object = None, program_bytes: int = 0, links: LinkRows = tuple
+        self,
+        view: NodeView,
+        *,
+        root: object = None,
+        program_bytes: int = 0,
+        links: LinkRows = tuple,
+        socket_bytes: Callable[[], int] = int,
     ) -> None:
+        self._socket_bytes = socket_bytes
         self._links = links
         self._view, self._root, self._program_bytes = view, root or view, program_bytes
         self._task: asyncio.Task[None] | None = None
@@ -331,8 +341,10 @@ class MemoryHolders:
     def _survey_steps(self) -> Iterator[None]:
         view = self._view
         usage, freed_bytes = memory.usage(), memory.free_object_bytes()  # before the survey adds its own
-        used_bytes = usage.resident + usage.swapped
+        socket_bytes = self._socket_bytes()
+        used_bytes = usage.resident + usage.swapped + socket_bytes
         survey = begin_survey(view, self._root)
+        survey.sizes.add(Holder.SOCKETS, socket_bytes)
         yield from survey.steps()
         self._surveyed_at_s = time.monotonic()
         self.last = summarize(

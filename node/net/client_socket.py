@@ -8,6 +8,7 @@ from typing import Final, Protocol, cast
 from node.auth.client_address import is_loopback, is_private
 from node.config.addresses import Address
 from node.connection.lifecycle import Chunks
+from node.net.buffers.budget import BudgetedSocket
 from node.net.paced_input import PacedInput, paced_input_of
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
 from node.net.remains import salvage_input
@@ -53,12 +54,14 @@ class SocketEvents(Protocol):
     def answer_ping(self, conn: int, data: bytes) -> bytes: ...
     def unread(self, client: "ClientSocket", size_bytes: int) -> None: ...
     def is_bare_handshake(self, conn: int, data: bytes) -> bool: ...
+    def shed(self, client: "ClientSocket", reason: str) -> None: ...
     def hang_up(self, conn: int) -> bool: ...
     def closed(self, conn: int) -> None: ...
 
 
 class ClientSocket(asyncio.Protocol):
     __slots__ = (
+        "_buffers",
         "_bytes_since_pause",
         "_close_timer",
         "_has_eof",
@@ -72,6 +75,7 @@ class ClientSocket(asyncio.Protocol):
         "_sent",
         "_transport",
         "conn",
+        "is_full",
         "is_paused",
         "kind",
         "local",
@@ -83,6 +87,7 @@ class ClientSocket(asyncio.Protocol):
         self.new_session = new_session
         self._listener = listener
         self._transport: asyncio.Transport | None = None
+        self._buffers: BudgetedSocket | None = None  # None: the client is this node
         self._is_ending = False  # True: the node sends no more, and drops what still comes
         self._has_eof = False  # True: the client has closed its side
         self._is_slow_reader = False  # True: more than `WRITE_HIGH_WATER_BYTES` wait for the client to read
@@ -98,6 +103,7 @@ class ClientSocket(asyncio.Protocol):
         self.peer = ""  # address and port of the client
         self.local, self.kind = NO_SOCKET, NETWORK
         self.is_paused = False
+        self.is_full = False  # True: its send buffer is full and cannot grow, so deliveries wait in the log
 
     @property
     def name(self) -> str:
@@ -124,6 +130,8 @@ class ClientSocket(asyncio.Protocol):
         transport.set_write_buffer_limits(high=WRITE_HIGH_WATER_BYTES)
         if (paced := self.paced_input) is not None:
             paced.conn = self.conn
+            self._buffers = paced.buffers
+            self._buffers.end = self._shed
         peer = transport.get_extra_info("peername") or (paced.accepted_from if paced else ("", 0))
         self.peer = str(Address(*peer[:2]))
         self.kind = transport.get_extra_info("client_kind", NETWORK)
@@ -213,6 +221,18 @@ class ClientSocket(asyncio.Protocol):
         self._is_slow_reader, self._large_write_ranges = False, ()
         self._listener.unread(self, 0)
 
+    def _on_room(self) -> None:
+        self.is_full = False
+        self._listener.unread(self, self.unread_bytes if self._is_slow_reader else 0)
+
+    def _shed(self, reason: str) -> None:
+        self._listener.shed(self, reason)
+
+    @property
+    def is_stalled(self) -> bool:
+        """Whether output waits in the kernel, so that nothing more would reach the client soon."""
+        return self._buffers is not None and self._buffers.held.sending > self._buffers.held.received
+
     @property
     def unread_bytes(self) -> int:
         """Bytes that wait in this process until the client reads. The kernel takes them as fast as the client reads."""
@@ -239,6 +259,7 @@ class ClientSocket(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """A session that has bytes to handle outlasts its socket, until `close` or `abort`."""
+        self._buffers, self.is_full = None, False
         is_broken = exc is not None and not self._is_ending
         if is_broken and (remains := salvage_input(self._transport, self, is_paused=self.is_paused)):
             self._transport = remains
@@ -258,7 +279,15 @@ class ClientSocket(asyncio.Protocol):
             size_bytes = len(chunks[0]) if len(chunks) == 1 else sum(map(len, chunks))
             self._sent.total += size_bytes
             self._sent.count += 1
+            has_room = True
+            if (buffers := self._buffers) is not None:
+                buffers.sending.until_check_bytes -= size_bytes
+                has_room = buffers.sending.until_check_bytes >= 0 or buffers.sending.check(size_bytes)
             self._transport.writelines(chunks)
+            if not has_room and buffers is not None and buffers.await_room(self._on_room):
+                self.is_full = True
+                if not self._is_slow_reader:
+                    self._listener.unread(self, 0)
             if self._is_slow_reader:
                 if size_bytes > WRITE_HIGH_WATER_BYTES:
                     self._note_large_write(size_bytes)
@@ -310,6 +339,8 @@ class ClientSocket(asyncio.Protocol):
 
     def abort(self) -> None:
         self._end_without_socket()
+        if self._buffers is not None:
+            self._buffers.discard_unsent()
         if self._transport is not None:
             self._transport.abort()
 

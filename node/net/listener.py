@@ -18,6 +18,7 @@ from node.auth.remote.server import Principal
 from node.config.addresses import Network
 from node.net.acceptor import Acceptor
 from node.net.admission import LoginAdmission
+from node.net.buffers.budget import SocketBudget
 from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.layer import ProtocolFactory
 from node.net.paced_input import PacedInput, Pacing
@@ -93,6 +94,7 @@ class Listener:
         check_lease: Callable[[], None] = lambda: None,
         pacer: Pacer | None = None,
         overload: Overload | None = None,
+        buffers: SocketBudget | None = None,
     ) -> None:
         """No client is accepted before `start`.
 
@@ -120,7 +122,8 @@ class Listener:
         self._oversized_log = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
         self._fault_log = RateLimitedLog(logger, "internal errors", FAULT_LOG_PERIOD_S, level=logging.ERROR)
         self.pacer = pacer = pacer or Pacer()
-        self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
+        self.buffers = buffers or SocketBudget()
+        self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend), self.buffers)
         self._acceptor = Acceptor(self._refused_client_log, pacer, lambda: frontend.is_cut_off)
         self._proxies = TrustedProxies(proxies, self._refused_client_log)
         frontend.watch_sockets(self._client_backlog, self._has_pending_input)
@@ -233,8 +236,18 @@ class Listener:
             self._slow_readers[client.conn] = client
         else:
             self._slow_readers.pop(client.conn, None)
-        self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
+        pinned_bytes = client.pinned_bytes if size_bytes else 0
+        self._frontend.unread(client.conn, size_bytes, pinned_bytes, is_full=client.is_full)
         self._schedule_turn()
+
+    def shed(self, client: ClientSocket, reason: str) -> None:
+        """End a client for the memory of its socket. The reason would not reach one that does not read."""
+        if client.is_stalled:
+            client.abort()
+        else:
+            self.check_lease(perf_counter())
+            self._frontend.close(client.conn, reason)
+            self._schedule_turn()
 
     def _client_backlog(self, conn: int) -> SocketBacklog:
         client = self._sockets.get(conn)

@@ -13,6 +13,7 @@ from typing import Final, Protocol, cast
 from cluster.pacer import Pacer
 from cluster.rate_limited_log import RateLimitedLog
 from node.net.admission import LoginAdmission
+from node.net.buffers.budget import BudgetedSocket, SocketBudget
 from node.net.socketless import LOST_SOCKET
 from node.net.sockets import unread_bytes
 
@@ -43,6 +44,7 @@ class Pacing:
 
     pacer: Pacer
     admission: LoginAdmission
+    buffers: SocketBudget
     kept_bytes: int = 0
     given_up: RateLimitedLog = field(default_factory=lambda: RateLimitedLog(logger, "abandoned logins", 60))
 
@@ -51,6 +53,7 @@ class PacedInput(asyncio.Protocol):
     """Attributes:
     conn: the number of its session; 0: it has none yet.
     accepted_from: a socket that is reset already no longer tells its peer.
+    buffers: those of its socket, once it is open.
     """
 
     __slots__ = (
@@ -62,6 +65,7 @@ class PacedInput(asyncio.Protocol):
         "_upper_protocol",
         "_waiting_since_s",
         "accepted_from",
+        "buffers",
         "conn",
     )  # fmt: skip
 
@@ -75,6 +79,7 @@ class PacedInput(asyncio.Protocol):
         self._waiting_since_s = 0.0  # while it waits to be admitted
         self.accepted_from = ("", 0)
         self.conn = 0
+        self.buffers: BudgetedSocket
 
     @property
     def has_unread(self) -> bool:
@@ -89,15 +94,23 @@ class PacedInput(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         began_s = perf_counter()
         self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
+        self.buffers = self._pacing.buffers.add(transport, self._shed)
         self._upper_protocol.connection_made(transport)
         self._pacing.pacer.left_s -= perf_counter() - began_s
         self.accepted_from = ("", 0)
 
+    def _shed(self, _reason: str) -> None:
+        """During a handshake, a client cannot be told anything."""
+        self._socket.abort()
+
     def data_received(self, data: bytes) -> None:
-        pacer = self._pacing.pacer
+        pacer, receiving = self._pacing.pacer, self.buffers.receiving
+        receiving.until_check_bytes -= len(data)
+        if receiving.until_check_bytes < 0:
+            receiving.check(len(data))
         if self._awaits_first_bytes:
-            self._on_first_bytes(data)
-        elif self._buffered:
+            self._seek_admission()
+        if self._buffered or self._waiting_since_s:
             self._buffer_input(data)
         elif pacer.left_s > 0:
             began_s = perf_counter()
@@ -107,15 +120,12 @@ class PacedInput(asyncio.Protocol):
             pacer.defer(self.flush)
             self._buffer_input(data)
 
-    def _on_first_bytes(self, data: bytes) -> None:
+    def _seek_admission(self) -> None:
         self._awaits_first_bytes = False
         admission = self._pacing.admission
-        if admission.try_admit(self):
-            self.data_received(data)
-            return
-        self._waiting_since_s = perf_counter()
-        admission.wait(self, (self._socket.get_extra_info("peername") or ("",))[0])
-        self._buffer_input(data)
+        if not admission.try_admit(self):
+            self._waiting_since_s = perf_counter()
+            admission.wait(self, (self._socket.get_extra_info("peername") or ("",))[0])
 
     def _buffer_input(self, data: bytes) -> None:
         self._buffered += data
@@ -175,6 +185,7 @@ class PacedInput(asyncio.Protocol):
             exc = None
             self._discard()
         self._socket = LOST_SOCKET
+        self.buffers.release()
         self._pacing.admission.remove(self)
         try:
             if (data := self._take_buffered()) and exc is not None:

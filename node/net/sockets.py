@@ -11,6 +11,7 @@ from typing import Any
 
 from node.config.addresses import Address
 from node.fatal_errors import describe
+from node.net.buffers.kernel import begin_small
 from node.storage.data_directory import StartupError
 
 logger = logging.getLogger(__name__)
@@ -92,6 +93,7 @@ def _bind_socket(family: int, target: tuple[Any, ...], *, is_shared: bool) -> so
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, is_shared)
         if target[0] == _WILDCARD_ADDRESSES[socket.AF_INET6]:
             server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        begin_small(server)
         server.bind(target)
     except OSError:
         server.close()

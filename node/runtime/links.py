@@ -46,6 +46,7 @@ class LinkRunner:
             LinkTargets(config.link_targets),
             lambda scheme: listener.accept(internal_session_factory(config, core, scheme)),
             listener.pacer,
+            listener.buffers,
         )
         options = ManagerOptions(
             config.cluster_name,

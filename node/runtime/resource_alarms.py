@@ -1,6 +1,7 @@
 """The disk and memory alarms of a node, and how it frees disk space and memory during them."""
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -15,6 +16,7 @@ from node.management.alarms.disk_advice import DiskAdvice
 from node.management.finding import Finding
 from node.management.memory_holders import MemoryHolders
 from node.management.view.node import NodeView
+from node.net.buffers.budget import SocketBudget
 from node.runtime.out_of_memory import OomRecovery
 from node.storage.environment import Environment
 from node.storage.errors import SuspectStore
@@ -26,12 +28,18 @@ from node.system.allocators import HeapKeeper
 from node.system.memory import MemoryLimit
 from node.system.memory_alarm import MemoryAlarm
 
+logger = logging.getLogger(__name__)
+
 POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
 IDLE_DISK_CHECK_MS, DEEP_IDLE_DISK_CHECK_MS = 1_000, 5_000
 """An idle node writes nothing, so it measures its disk only so often."""
 CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 """The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
+SHED_TEXT = (
+    "%d connections are closed, or the kernel would kill this node: the buffers of its sockets hold %d MiB. "
+    "Use fewer connections that are blocked or do not read, or give the node more memory"
+)
 
 
 class ResourceAlarms:
@@ -47,6 +55,7 @@ class ResourceAlarms:
         memory_limit: MemoryLimit,
         out_of_memory: OomRecovery,
         holders: MemoryHolders,
+        sockets: SocketBudget,
         on_failure: Callable[[SuspectStore], None],
         large_bytes: Callable[[], int] = int,
     ) -> None:
@@ -56,6 +65,7 @@ class ResourceAlarms:
         self._core = core
         self._oom_recovery = out_of_memory
         self._memory_holders = holders
+        self._sockets = sockets
         self._store = store
         self._memory_reports = core.memory_reports
         self._memory_reports.cache_limits.append(store.limit_cache)
@@ -98,7 +108,9 @@ class ResourceAlarms:
             self._disk_measurement.add_done_callback(self._on_measured)
         self._memory_alarm.limit_bytes = self._memory_limit.poll()
         self._memory_alarm.promised_bytes = sum(self._view.reservations().values())
+        self._memory_alarm.drainable_bytes = self._drainable_bytes()
         shortage = self._memory_alarm.poll()
+        self._poll_sockets()
         if shortage and not self._memory_shortage:
             self._memory_holders.restart()
         self._memory_shortage = shortage
@@ -110,6 +122,22 @@ class ResourceAlarms:
             self._thread.submit(self._oom_recovery.write)
             if not self._oom_recovery.is_starting:
                 swap.stop()
+
+    def _drainable_bytes(self) -> int:
+        """Busy publishers would refill their pool at once, and while a disk blocks them, nothing is read anyway."""
+        beyond_pool_bytes = self._sockets.unread_bytes - self._sockets.receiving.bytes_max
+        return 0 if beyond_pool_bytes <= 0 or self._is_any_disk_blocking() else beyond_pool_bytes
+
+    def _is_any_disk_blocking(self) -> bool:
+        blocking = blocking_shortages(self._host.health, self._host.membership).values()
+        return any(shortage & Health.LOW_ON_DISK for shortage in blocking)
+
+    def _poll_sockets(self) -> None:
+        alarm = self._memory_alarm
+        self._sockets.follow_memory_limit(alarm.limit_bytes)
+        self._sockets.poll(alarm.socket_bytes)
+        if alarm.excess_socket_bytes and (count := self._sockets.shed(alarm.excess_socket_bytes)):
+            logger.warning(SHED_TEXT, count, alarm.socket_bytes >> 20)
 
     @property
     def disk(self) -> Finding | None:
@@ -151,8 +179,7 @@ class ResourceAlarms:
         self._store.prune_cache(partial(is_entry_needed, self._host.groups))
         if self._memory_shortage is not None:
             reclaim_memory(self._store, self._writer)
-        blocking = blocking_shortages(self._host.health, self._host.membership).values()
-        if self._disk_shortage is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
+        if self._disk_shortage is not None or self._is_any_disk_blocking():
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
 
 

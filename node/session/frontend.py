@@ -249,10 +249,14 @@ class Frontend:
             return b""
         return session.answer_ping(data)
 
-    def unread(self, conn: int, size_bytes: int, pinned_bytes: int = 0) -> None:
-        """Record how many bytes wait in the socket's write buffer, and how many sent ones they keep in memory."""
+    def unread(self, conn: int, size_bytes: int, pinned_bytes: int = 0, *, is_full: bool = False) -> None:
+        """Record how many bytes wait in the socket's write buffer, and how many sent ones they keep in memory.
+
+        While the socket `is_full`, its client gets no deliveries, however few bytes wait.
+        """
         session = self._sessions.get(conn)
         if session is not None:
+            session.is_socket_full = is_full
             session.set_unread_output(size_bytes, pinned_bytes)
 
     @property

@@ -29,6 +29,8 @@ SCATTERED_ALARM_SHARE = 0.875
 REUSABLE_SHARE = SCATTERED_ALARM_SHARE - CLEAR_SHARE
 """That memory counts as free up to this share of a limit, because only small blocks can reuse it. With less, the alarm
 would outlast what was admitted up to `ADMISSION_SHARE`: a few objects that live on keep its memory scattered."""
+LAST_RESORT_SHARE = 0.925
+"""Beyond this share, connections are closed if their sockets hold at least `NAMED_SHARE_MIN`."""
 RECLAIM_INTERVAL_S = 2.0
 """Least time between two calls of `reclaim`. One takes some milliseconds."""
 NAMED_SHARE_MIN = 0.05
@@ -46,9 +48,12 @@ class MemoryAlarm:
     Attributes:
         limit_bytes: it may be changed between two polls.
         promised_bytes: likewise. State that is already stored will grow by so much, so they count as used.
+        drainable_bytes: likewise. Input in sockets that only this alarm would keep unread. It would keep the alarm up
+            for good, so it counts as free up to `LAST_RESORT_SHARE`.
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
         input_bytes: like `free_bytes`, without scattered memory. It is the room for unfinished messages.
         socket_bytes: what its cgroup charges to the process for socket buffers, as of the last poll.
+        excess_socket_bytes: so much of that must go at once, or the kernel may kill the process.
     """
 
     def __init__(
@@ -71,6 +76,7 @@ class MemoryAlarm:
         self._reusable = Reusable()
         self._alarm_reason: str | None = None
         self.free_bytes = self.input_bytes = self.socket_bytes = 0
+        self.drainable_bytes = self.excess_socket_bytes = 0
         self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
@@ -98,14 +104,18 @@ class MemoryAlarm:
         gauge = partial(_Gauge, swapped=used.swapped, promised=self.promised_bytes)
         self.socket_bytes = charged.sockets
         outside = max(charged.total - used.resident, 0)
+        taken, sockets = used.resident + outside, min(charged.sockets, outside)
+        is_critical = taken > self.limit_bytes * LAST_RESORT_SHARE
+        self.excess_socket_bytes = self._excess_socket_bytes(taken, sockets) if is_critical else 0
         gauges = [
             gauge(
                 "that the node may use (memory_bytes_max)",
                 self.limit_bytes,
-                used.resident + outside,
+                taken,
                 reusable.objects,
                 outside=outside,
-                sockets=min(charged.sockets, outside),
+                sockets=sockets,
+                drainable=0 if is_critical else min(self.drainable_bytes, sockets),
             ),
             gauge("that RLIMIT_DATA allows", data_max, data, scattered),
             gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
@@ -114,19 +124,25 @@ class MemoryAlarm:
         self.free_bytes = max(
             min([int(each.limit * ADMISSION_SHARE) - each.used_bytes for each in gauges]), 0
         )
-        self.input_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.taken for each in gauges]), 0)
+        self.input_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.kept for each in gauges]), 0)
         self.reserve_bytes = max(int(min([each.limit for each in gauges]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
         for each in gauges:
-            if each.used_bytes > each.limit * share or each.taken > each.limit * SCATTERED_ALARM_SHARE:
+            if each.used_bytes > each.limit * share or each.kept > each.limit * SCATTERED_ALARM_SHARE:
                 return each.describe()
         return None
+
+    def _excess_socket_bytes(self, taken: int, sockets: int) -> int:
+        """At most half of them at a time, because the node cannot close those of its peers."""
+        if sockets < self.limit_bytes * NAMED_SHARE_MIN:
+            return 0
+        return min(taken - int(self.limit_bytes * ADMISSION_SHARE), sockets // 2)
 
 
 class _Gauge(NamedTuple):
     """One limit, in bytes. `taken` is of no use to a large block, although `scattered` bytes of it are free.
 
     What is `swapped` counts too, so the alarm lasts until the whole state would fit. Free space in the file does not.
-    Of what is taken, `outside` is not in the process, and `sockets` is a part of that.
+    Of what is taken, `outside` is not in the process, `sockets` is a part of that, and `drainable` a part of these.
     """
 
     name: str
@@ -137,11 +153,16 @@ class _Gauge(NamedTuple):
     promised: int
     outside: int = 0
     sockets: int = 0
+    drainable: int = 0
+
+    @property
+    def kept(self) -> int:
+        return self.taken - self.drainable
 
     @property
     def used_bytes(self) -> int:
         reusable = min(self.scattered, int(self.limit * REUSABLE_SHARE) + self.swapped)
-        return self.taken + self.swapped + self.promised - reusable
+        return self.kept + self.swapped + self.promised - reusable
 
     def describe(self) -> str:
         text = f"{self.taken >> 20} MiB of memory are in use, of the {self.limit >> 20} MiB {self.name}"

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from functools import partial
@@ -13,6 +14,7 @@ from node.broker.version import NEWEST
 from node.control.audit_archiver import PAGE_FLUSH_AGE_MS
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from node.net.buffers import kernel
 from node.net.listener import Listener
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity
@@ -64,8 +66,12 @@ class Site(Scene):
     def __init__(self) -> None:
         super().__init__()
         self.api, self.trouble = ApiDriver(alone=self.here), ExitStack()
+        self.sockets: list[socket.socket] = []
         self.here.queue("first", b"m")  # for what a node allocates only once
         self.wait(SAMPLE_MS / 1000)
+
+    def socket_bytes(self) -> int:
+        return sum(sum(kernel.held(each)) for each in self.sockets)
 
     def broker(self, name: str) -> Broker:
         self.brokers[name] = _ManagedBroker(self, name)
@@ -185,6 +191,7 @@ def _of_things() -> Iterator[Remedy]:
     )
     yield Remedy(Holder.TRANSACTIONS, "publishes", _begin_transaction, "close their connections", _close)
     yield Remedy(Holder.OUTPUT, "unread", _stop_reading, "close the connections", _close)
+    yield Remedy(Holder.SOCKETS, "blocked", _fill_socket, "close the connections", _close_sockets)
 
 
 def _of_the_node() -> Iterator[Remedy]:
@@ -290,6 +297,18 @@ def _begin_transaction(site: Site) -> None:
 
 def _stop_reading(site: Site) -> None:
     site.core.frontend.unread(site.here.client().conn, 1 << 20)
+
+
+def _fill_socket(site: Site) -> None:
+    """The clients of a site have no sockets. integration/cgroups/test_socket_budget.py has the whole story."""
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        site.sockets += [socket.create_connection(listening.getsockname()), listening.accept()[0]]
+    site.sockets[0].send(bytes(1 << 20), socket.MSG_DONTWAIT)
+
+
+def _close_sockets(site: Site) -> None:
+    for each in site.sockets:
+        each.close()
 
 
 def _route(site: Site) -> None:

@@ -23,7 +23,9 @@ QUICK = {Holder.KEY_RATES, Holder.TRANSACTIONS, Holder.ROUTES}
 
 
 def surveyed(site: Site) -> Counter[Holder]:
-    holders = MemoryHolders(NodeView(site.core), root=[site.core, site.tickers])
+    holders = MemoryHolders(
+        NodeView(site.core), root=[site.core, site.tickers], socket_bytes=site.socket_bytes
+    )
     holders.present()
     return Counter({each.holder: each.bytes for each in holders.last.holders})
 

@@ -25,7 +25,7 @@ class Recorder:
         self.states: dict[int, State] = {}
         self.modest: set[int] = set()
         self.overdraft_bytes = 0
-        self.is_cut_off = False
+        self.is_cut_off = self.is_full = False
 
     def is_within_share(self, conn: int) -> bool:
         return conn in self.modest
@@ -50,12 +50,16 @@ class Recorder:
     def answer_ping(self, _conn: int, data: bytes) -> bytes:
         return b"pong" if data == b"pi" else b""
 
-    def unread(self, conn: int, size_bytes: int, pinned_bytes: int) -> None:
+    def unread(self, conn: int, size_bytes: int, pinned_bytes: int, *, is_full: bool) -> None:
+        self.is_full = is_full
         self.unread_bytes.append(size_bytes)
         self.pinned_bytes = pinned_bytes
 
     def is_bare_handshake(self, _conn: int, data: bytes) -> bool:
         return len(data) == 1
+
+    def close(self, conn: int, text: str) -> None:
+        self.calls.append(("close", conn, text))
 
     def hang_up(self, _conn: int) -> bool:
         return False

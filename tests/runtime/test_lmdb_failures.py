@@ -60,7 +60,7 @@ def test_flipped_bit_in_the_main_table_asks_for_a_check(tmp_path: Path, table: b
 @in_loop
 async def test_measurement_of_the_disk_reports_it(harness: Harness) -> None:
     failures: list[SuspectStore] = []
-    others = {name: MagicMock() for name in ("memory_limit", "out_of_memory", "holders")}
+    others = {name: MagicMock() for name in ("memory_limit", "out_of_memory", "holders", "sockets")}
     alarms = ResourceAlarms(
         CONFIG, MagicMock(), harness.store, MagicMock(), on_failure=failures.append, **others
     )

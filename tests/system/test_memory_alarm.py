@@ -5,7 +5,7 @@ import subprocess
 import sys
 from dataclasses import dataclass, field
 
-from node.system.memory import Reusable, Usage
+from node.system.memory import Charged, Reusable, Usage
 from node.system.memory_alarm import RECLAIM_INTERVAL_S, MemoryAlarm
 
 MIB = 1 << 20
@@ -19,10 +19,12 @@ class Process:
     used: Usage = field(default_factory=lambda: Usage(0, 0, 0))
     reusable: Reusable = field(default_factory=Reusable)
     now_s: float = 0.0
+    socket_mib: int = 0
 
     def __post_init__(self) -> None:
         self.alarm = MemoryAlarm(
             100 * MIB,
+            charged=lambda: Charged(self.used.resident + self.socket_mib * MIB, self.socket_mib * MIB),
             usage=lambda: self.used,
             reclaim=lambda: self.reusable,
             process_limit=lambda kind: self.limits.get(kind, 0),
@@ -39,6 +41,25 @@ def test_alarm_ends_lower_than_it_begins() -> None:
     """Publishers are not switched on and off by every message."""
     process = Process()
     assert [bool(process.poll(mib)) for mib in (79, 81, 76, 74, 79)] == [False, True, True, False, False]
+
+
+def test_input_that_only_the_alarm_keeps_unread_does_not_keep_it_up() -> None:
+    process = Process(socket_mib=40)
+    assert "40 MiB in the buffers of sockets" in process.poll(50)
+    process.alarm.drainable_bytes = 30 * MIB
+    assert process.poll(50) == ""
+    assert process.poll(53), "the kernel still counts it"
+
+
+def test_sockets_must_go_only_just_before_a_kill_and_only_if_that_helps() -> None:
+    def excess_mib(*, resident_mib: int, socket_mib: int) -> int:
+        process = Process(socket_mib=socket_mib)
+        process.poll(resident_mib)
+        return process.alarm.excess_socket_bytes // MIB
+
+    assert excess_mib(resident_mib=52, socket_mib=40) == 0
+    assert excess_mib(resident_mib=55, socket_mib=40) == 10
+    assert excess_mib(resident_mib=95, socket_mib=1) == 0
 
 
 def test_promised_memory_counts_as_used() -> None:

@@ -28,6 +28,7 @@ from node.management.memory_holders import without_other_vhosts
 from node.management.metrics.endpoints import VISIBLE_VHOSTS, ScrapeHandlers
 from node.management.partial_results import check_shards_reachable
 from node.management.view.health import HAS_LEFT_TEXT
+from node.net.buffers.budget import BudgetedSocket, SocketBudget
 from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
@@ -56,8 +57,14 @@ READ_BUFFER_BYTES: Final = 16 << 10
 class AdminServer:
     """Serves an application from `build` or `build_metrics_app` on sockets that are already listening."""
 
-    def __init__(self, app: web.Application, on_input: Callable[[], None] = lambda: None) -> None:
+    def __init__(
+        self,
+        app: web.Application,
+        on_input: Callable[[], None] = lambda: None,
+        buffers: SocketBudget | None = None,
+    ) -> None:
         """`on_input` is called before anything that a client has sent is handled."""
+        self._buffers = buffers or SocketBudget()
         self._on_input = on_input
         app[LIFT_TIME_LIMIT_KEY] = self._lift_time_limit
         app.middlewares.insert(0, self._note_request)
@@ -118,7 +125,7 @@ class AdminServer:
             reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
             self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.abort()
-        return _Socket(make(), self._connections, self._schedule_sweep)
+        return _Socket(make(), self._connections, self._schedule_sweep, self._buffers)
 
     def _make_protocol(self) -> asyncio.Protocol:
         if self._is_closed:
@@ -163,8 +170,14 @@ class _Socket(asyncio.Protocol):
     """One socket, from before its TLS handshake. While it is open, it is in `opened`, which has the oldest first."""
 
     def __init__(
-        self, inner: asyncio.Protocol, opened: "dict[_Socket, None]", on_open: Callable[[], None]
+        self,
+        inner: asyncio.Protocol,
+        opened: "dict[_Socket, None]",
+        on_open: Callable[[], None],
+        budget: SocketBudget,
     ) -> None:
+        self._budget = budget
+        self._buffers: BudgetedSocket  # once it is open
         self._on_open = on_open
         self._inner = inner
         self._opened = opened
@@ -174,8 +187,7 @@ class _Socket(asyncio.Protocol):
         self._transferred_bytes = 0  # of the request's body and its answer, at the last check
         self.is_timed = True
         self.peer = ""
-        self.data_received = inner.data_received  # type: ignore[method-assign]  # it gets these directly
-        self.eof_received = inner.eof_received  # type: ignore[method-assign]
+        self.eof_received = inner.eof_received  # type: ignore[method-assign]  # it gets these directly
         self.pause_writing = inner.pause_writing  # type: ignore[method-assign]
         self.resume_writing = inner.resume_writing  # type: ignore[method-assign]
 
@@ -183,10 +195,19 @@ class _Socket(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
         self._opened[self] = None
+        self._buffers = self._budget.add(transport, lambda _reason: self.abort())
         self._on_open()
         self._inner.connection_made(transport)
 
+    def data_received(self, data: bytes) -> None:
+        receiving = self._buffers.receiving
+        receiving.until_check_bytes -= len(data)
+        if receiving.until_check_bytes < 0:
+            receiving.check(len(data))
+        self._inner.data_received(data)
+
     def connection_lost(self, exc: Exception | None) -> None:
+        self._buffers.release()
         self._opened.pop(self, None)
         self._transport = None
         self._inner.connection_lost(exc)
@@ -234,6 +255,7 @@ class _Socket(asyncio.Protocol):
     def abort(self) -> None:
         self._opened.pop(self, None)
         if self._transport is not None:
+            self._buffers.discard_unsent()
             self._transport.abort()
 
 

@@ -16,6 +16,8 @@ from node.auth.client_address import UNTRUSTED_LOOPBACK_IP
 from node.config.link_targets import LinkTargets, effective_address
 from node.links.interfaces import Receiver, Socket
 from node.links.uri import Uri
+from node.net.buffers.budget import SocketBudget
+from node.net.buffers.kernel import begin_small
 from node.net.outbound.local_socket import LocalSocket
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.remote_socket import RemoteSocket
@@ -28,8 +30,15 @@ STEP_TIMEOUT_S: Final = 10.0
 class NetworkDialer:
     """`accept` makes the node's side of an internal connection, for a `Uri.protocol`."""
 
-    def __init__(self, targets: LinkTargets, accept: Callable[[str], asyncio.Protocol], pacer: Pacer) -> None:
+    def __init__(
+        self,
+        targets: LinkTargets,
+        accept: Callable[[str], asyncio.Protocol],
+        pacer: Pacer,
+        buffers: SocketBudget,
+    ) -> None:
         self._pacer = pacer
+        self._buffers = buffers
         self._allowed_targets = targets
         self._accept_local = accept
         self._sockets: set[RemoteSocket] = set()
@@ -38,7 +47,7 @@ class NetworkDialer:
     def dial(self, uri: Uri, receiver: Receiver) -> Socket:
         if uri.is_local:
             return LocalSocket(self._accept_local(uri.protocol), receiver, self._pacer)
-        return RemoteSocket(partial(self._connect, uri), receiver, self._sockets, self._pacer)
+        return RemoteSocket(partial(self._connect, uri), receiver, self._sockets, self._pacer, self._buffers)
 
     def close(self) -> None:
         """Abort the remote connections. The local ones end with the listener."""
@@ -118,6 +127,7 @@ async def _open(address: str, port: int, source: str = "") -> socket.socket:
         if source:
             opened.bind((source, 0))
         opened.setblocking(False)
+        begin_small(opened)
         opened.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         opened.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)  # for a URI with heartbeat=0
         await asyncio.get_running_loop().sock_connect(opened, (address, port))

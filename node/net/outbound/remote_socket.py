@@ -6,6 +6,7 @@ from typing import Final, cast
 
 from cluster.pacer import Pacer
 from node.links.interfaces import Receiver
+from node.net.buffers.budget import BudgetedSocket, SocketBudget
 from node.net.client_socket import LINGER_S, READ_BYTES_MAX
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.receiver import GuardedReceiver
@@ -23,7 +24,10 @@ class RemoteSocket(asyncio.Protocol):
         receiver: Receiver,
         sockets: "set[RemoteSocket]",
         pacer: Pacer,
+        budget: SocketBudget,
     ) -> None:
+        self._budget = budget
+        self._buffers: BudgetedSocket | None = None  # while it is open
         self._pacer = pacer
         self._unread = b""  # it waits for the pacer, and meanwhile the socket is not read
         self._loop = asyncio.get_running_loop()
@@ -46,6 +50,10 @@ class RemoteSocket(asyncio.Protocol):
         if self._transport is None:
             self._unsent.append(data)
         elif not self._transport.is_closing():
+            if (buffers := self._buffers) is not None:
+                buffers.sending.until_check_bytes -= len(data)
+                if buffers.sending.until_check_bytes < 0:
+                    buffers.sending.check(len(data))
             self._transport.write(data)
 
     def set_reading(self, *, is_reading: bool) -> None:
@@ -69,7 +77,13 @@ class RemoteSocket(asyncio.Protocol):
         if self._close_timer is not None:
             self._close_timer.cancel()
         if self._transport is not None:
+            if self._buffers is not None:
+                self._buffers.discard_unsent()
             self._transport.abort()
+
+    def _shed(self, reason: str) -> None:
+        self.abort()
+        self._end(reason)
 
     async def _open(self, connect: Callable[[asyncio.Protocol], Awaitable[None]]) -> None:
         try:
@@ -100,10 +114,15 @@ class RemoteSocket(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
+        self._buffers = self._budget.add(transport, self._shed)
         self._transport.write(b"".join(self._unsent))
         self._unsent = []
 
     def data_received(self, data: bytes) -> None:
+        if (buffers := self._buffers) is not None:
+            buffers.receiving.until_check_bytes -= len(data)
+            if buffers.receiving.until_check_bytes < 0:
+                buffers.receiving.check(len(data))
         if not self._has_received_data:
             self._has_received_data = True
             # Not earlier: uvloop would ignore it, or hold back the end of the handshake.
@@ -128,8 +147,11 @@ class RemoteSocket(asyncio.Protocol):
             self._receiver.received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
+        if self._buffers is not None:
+            self._buffers.release()
+            self._buffers = None
         if self._transport is None:
-            return  # a failed handshake, which `connect` reports
+            return  # it was shed, or its handshake has failed, which `connect` reports
         has_tls = self._transport.get_extra_info("sslcontext") is not None
         need = "a client certificate (certfile, keyfile)" if has_tls else "TLS"
         advice = (

@@ -332,7 +332,8 @@ class ClientSession(ClientConnection):
     def set_unread_output(self, size_bytes: int, pinned_bytes: int = 0) -> None:
         """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
         self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms(), pinned_bytes)
-        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not (self.is_ending or self.is_withheld)
+        is_stopped = self.is_socket_full or self.is_ending or self.is_withheld
+        self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not is_stopped
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self
         if size_bytes <= UNREAD_BYTES_MAX and self._unread_reply_bytes:

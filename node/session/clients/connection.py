@@ -61,6 +61,7 @@ class ClientConnection(ABC):
         ended: all further events of the client are ignored.
         has_crashed: a bug has ended it. All its bytes are released, and later charges do not count.
         is_ending: it has had to wait in `ClosePacer`, and is not `writable` any more.
+        is_socket_full: the kernel may take no more output for it, so it is not `writable`.
         is_withheld: its output waits in `WithheldOutput`, and until then it is not `writable`.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.
@@ -95,6 +96,7 @@ class ClientConnection(ABC):
         "holds",
         "id",
         "is_ending",
+        "is_socket_full",
         "is_withheld",
         "kind",
         "node",
@@ -140,7 +142,7 @@ class ClientConnection(ABC):
         self.partial_bytes = self.received_bytes = 0
         self.unread_bytes = self.pinned_bytes = self.read_ms = 0
         self.budget_bytes = budget_bytes
-        self.writable = True
+        self.writable, self.is_socket_full = True, False
         self.stalled: dict[int, Flushable] = {}
         self.held_input = b""
         self.has_published = False

@@ -19,6 +19,7 @@ from node.auth.client_address import is_loopback
 from node.config.link_targets import LinkTargets
 from node.links.interfaces import Socket
 from node.links.uri import parse_uri
+from node.net.buffers.budget import SocketBudget
 from node.net.outbound import dialer, remote_socket
 from node.net.outbound.dialer import NetworkDialer
 from node.net.tls.ca import CertificateAuthority
@@ -93,7 +94,7 @@ async def dialled(
 
 
 def new_dialer(targets: str = "*") -> NetworkDialer:
-    return NetworkDialer(LinkTargets([targets]), lambda _: asyncio.Protocol(), Pacer())
+    return NetworkDialer(LinkTargets([targets]), lambda _: asyncio.Protocol(), Pacer(), SocketBudget())
 
 
 def expect(

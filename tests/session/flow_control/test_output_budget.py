@@ -34,6 +34,16 @@ def test_who_reads_everything_goes_on_when_the_others_have_too_much_to_read() ->
     assert [item.body for item in slow.take()] == [b"1"]
 
 
+def test_deliveries_wait_in_the_log_while_the_kernel_may_take_no_more() -> None:
+    broker = Loopback()
+    consumer = _consumer(broker)
+    broker.frontend.unread(consumer.conn, 0, is_full=True)
+    watched(broker).publish("q", b"1", channel=9)
+    assert consumer.take() == []
+    _holds(broker, consumer, 0)
+    assert [item.body for item in consumer.take()] == [b"1"]
+
+
 def test_nobody_is_sent_large_messages_when_twice_the_bound_is_unread(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
