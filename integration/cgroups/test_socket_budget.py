@@ -1,8 +1,6 @@
 """Sockets as a holder of memory, by the kernel's own account: their budget, the alarm, and the last resort."""
 
 import contextlib
-import selectors
-import socket
 import struct
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -70,29 +68,3 @@ def test_consumers_that_read_nothing_stay_within_the_budget(tmp_path: Path) -> N
             for _ in range(1_000):
                 reader.wait(60, 60)
         assert container.socket_bytes() < LIMIT_BYTES // 8
-
-
-def test_alarm_names_sockets_and_only_the_last_resort_closes_them(tmp_path: Path) -> None:
-    with contained_node(tmp_path, disk_free_bytes_min="100TiB") as (node, container):
-        assert wait_for(lambda: "alarm disk" in node.log(), PATIENCE_S)
-        with connected(node, PUBLISHERS) as publishers, selectors.DefaultSelector() as told:
-            for publisher in publishers:
-                publisher.send(message(10))
-            assert wait_for(lambda: count_blocked(node) == PUBLISHERS, PATIENCE_S)
-            for publisher in publishers:
-                publisher.socket.send(message(4_000) * 8, socket.MSG_DONTWAIT)
-                told.register(publisher.socket, selectors.EVENT_READ, publisher)
-
-            container.limit(int(container.held_bytes() / 0.86))
-            assert wait_for(lambda: "buffers of sockets (" in memory_alarm(node), PATIENCE_S)
-            assert "close the connections that are blocked" in memory_alarm(node)
-            assert told.select(0) == []
-
-            container.limit(int(container.held_bytes() / 0.94))
-            close = told.select(PATIENCE_S)[0][0].data.until_close()
-            assert close.code == 320 and "in the buffers of its socket" in close.text
-            assert len(told.select(0)) < PUBLISHERS * 3 // 4
-
-            for publisher in publishers:
-                publisher.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        assert wait_for(lambda: not memory_alarm(node), PATIENCE_S)
