@@ -156,3 +156,16 @@ def test_heartbeat_that_the_node_has_not_read_yet_is_not_missed(broker: Broker) 
     session.context.timers.has_unread = lambda _: False
     broker.wait(2_200)
     assert not client.is_open
+
+
+def test_backlog_in_memory_holds_up_only_its_publishers_until_its_subscriber_leaves(broker: Broker) -> None:
+    broker.require_topics()
+    broker.cores[1].memory_reports.report(8 * MIB, MIB)
+    exclusive = next(each for each in main_dialects() if each.protocol == "amqp10")
+    stalled, publisher, bystander = broker.subscriber(dialect=exclusive), broker.client(), broker.client()
+    broker.subscriber("u")
+    outcomes = (publisher.publish(body=LARGE) for _ in range(20))
+    assert (WAITING in outcomes, bystander.publish("u")) == (True, DONE)
+    stalled.hang_up()
+    broker.wait(1_000)
+    assert publisher.outcome is DONE
