@@ -192,7 +192,8 @@ class OomRecovery:
             cause = "" if holders is None else CAUSE_MEMORY_ALARM
             self._marker = replace(before, cause=cause, holders=holders or Text(), ends=ends)
             self._check_start()
-            self._refresh()
+            if self._clock() >= self._refresh_at_s:
+                self._refresh()
         return self._marker != before
 
     def fail(self, holders: Callable[[], Text]) -> str:
@@ -226,14 +227,13 @@ class OomRecovery:
 
     def close(self) -> None:
         if self._marker.cause != CAUSE_ALLOCATION_FAILED:
+            self._refresh()
             self._marker = _Marker(
                 resident_bytes=self._marker.resident_bytes, data_bytes=self._marker.data_bytes
             )
             self.write()
 
     def _refresh(self) -> None:
-        if self._clock() < self._refresh_at_s:
-            return
         self._refresh_at_s = self._clock() + REFRESH_S
         marker = self._marker = replace(self._marker, kills=self._kills() or self._marker.kills)
         with contextlib.suppress(OSError):  # no descriptor is left
