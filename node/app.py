@@ -95,8 +95,9 @@ from node.storage.errors import DamagedStore, StoreError
 from node.storage.roster_file import NO_SECRET_TEXT
 from node.storage.writer import Writer
 from node.system import swap
+from node.system.allocators import tune_gc
 from node.system.file_descriptors import clients_max
-from node.system.memory import tune_gc, usage
+from node.system.memory import usage
 from node.system.memory_alarm import is_out_of_memory
 from node.system.restart import forbid_restart, restart
 

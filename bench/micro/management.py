@@ -21,7 +21,7 @@ from aiohttp.test_utils import TestServer
 from node.broker.metadata import changes
 from node.management.http.server import build
 from node.protocols.amqp091.wire.methods import BasicConsume
-from node.system.memory import tune_gc
+from node.system.allocators import tune_gc
 from tests.management.api.client import ApiDriver
 
 QUEUES = 10_000

@@ -14,6 +14,10 @@ TRIM_BYTES_MIN = 32 << 20
 TRIM_POLLS_MAX = 120
 """Smaller peaks, such as those of snapshots, add up. So the heap is trimmed after so many seconds in any case."""
 
+GEN0_THRESHOLD = 1_000
+"""Allocations between two young collections. One takes less than a millisecond."""
+GEN1_THRESHOLD = 2
+"""Young collections between two of the middle generation. One takes one or two milliseconds."""
 FULL_GC_BLOCKS_MAX = 1_000_000
 """With more allocated objects, a full collection would stop the node for too long."""
 FULL_GC_GROWTH_BLOCKS = 5_000
@@ -34,7 +38,18 @@ KEPT_ROOM_BYTES_MIN = 2 * KEPT_TOP_BYTES_MAX
 """Keeping begins only with so much free memory, and ends below half of it."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
+_GEN2_THRESHOLD_OFF = (1 << 31) - 1
 _TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # malloc.h
+
+
+def tune_gc() -> None:
+    """Tune the cyclic GC for short pauses, and freeze what was allocated during startup.
+
+    Cycles are rare: a client's connection leaves none, and a broken link to another node leaves a few.
+    """
+    gc.freeze()
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, _GEN2_THRESHOLD_OFF)
+    gc.enable()
 
 
 class CycleCollector:

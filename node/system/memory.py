@@ -2,7 +2,6 @@
 
 import contextlib
 import ctypes
-import gc
 import os
 import re
 import resource
@@ -17,11 +16,6 @@ from node.system.cgroup import Cgroups
 from node.system.procfs import read_fields, read_numbers
 from node.system.swap import swapped_bytes
 
-GEN0_THRESHOLD = 1_000
-"""Allocations between two young collections. One takes less than a millisecond."""
-GEN1_THRESHOLD = 2
-"""Young collections between two of the middle generation. One takes one or two milliseconds."""
-_GEN2_THRESHOLD_OFF = (1 << 31) - 1
 LARGE_HOLE_BYTES_MIN = 512 << 10
 LIMIT_INTERVAL_S = 1.0
 """Least time between two readings of the limits."""
@@ -134,16 +128,6 @@ def _capture(write: Callable[[ctypes.c_void_p], object]) -> bytes:
         write(stream)
         LIBC.fclose(stream)
     return text.value
-
-
-def tune_gc() -> None:
-    """Tune the cyclic GC for short pauses, and freeze what was allocated during startup.
-
-    Cycles are rare: a client's connection leaves none, and a broken link to another node leaves a few.
-    """
-    gc.freeze()
-    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, _GEN2_THRESHOLD_OFF)
-    gc.enable()
 
 
 def trim() -> None:

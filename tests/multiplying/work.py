@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from itertools import pairwise
 from typing import NamedTuple
 
-from node.system.memory import tune_gc
+from node.system.allocators import tune_gc
 from tests.counting import counted
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Meter, Replica, Scene
 from tests.multiplying.work_table import METADATA_ROWS, SHARD_ROWS, Row

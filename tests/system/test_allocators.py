@@ -150,7 +150,7 @@ def test_a_trim_returns_the_peak_of_another_thread() -> None:
 
 GARBAGE = """
 import gc
-from node.system.memory import tune_gc
+from node.system.allocators import tune_gc
 looked_at = []
 def note(phase, search):
     if phase == "start":
