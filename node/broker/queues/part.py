@@ -63,6 +63,13 @@ class ShardPart(SelfSizing):
         """See `StateMachine.take_early_rows`."""
         return []
 
+    def load_early(self, _key: bytes, _value: bytes) -> bool:
+        """Decode a row for the next `restore` as soon as it is read, if it needs no other. False: it must wait.
+
+        Many rows that wait leave gaps in the heap, which the process keeps.
+        """
+        return False
+
     def restore(self, version: int, rows: StoredRows) -> Steps[None] | None:
         """Replace the state by that of `rows`, which are in no order. It may empty the list. Raises ValueError."""
         raise NotImplementedError

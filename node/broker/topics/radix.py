@@ -8,11 +8,16 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from heapq import merge
+from itertools import islice
 from types import MappingProxyType
 from typing import Any, Final, Generic, TypeVar
 
 V = TypeVar("V")
 
+AddLevel = Callable[[list[str], str], None]
+STEP_LEVELS_MAX = 128
+SORTED_RUN_LEVELS_MAX = 2_048
 _NO_CHILDREN: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
@@ -71,23 +76,49 @@ def get(root: Node[V], path: str) -> V | None:
     return None if rest else node.value
 
 
-def put(root: Node[V], path: str, value: V) -> None:
+def put(root: Node[V], path: str, value: V, add_level: AddLevel = insort) -> None:
+    """With `list.append` to add levels, only `put` and `get` work until `sort_levels` has run."""
     steps, node, rest = descend(root, path)
     while rest:
         level, slash, tail = rest[1:].partition("/")
         steps.append((node, level))
-        node, rest = _add_or_split_child(node, level, slash + tail)
+        node, rest = _add_or_split_child(node, level, slash + tail, add_level)
     if node.value is None:
         _add_to_counts(steps, 1)
     node.value = value
 
 
-def _add_or_split_child(parent: Node[V], level: str, tail: str) -> tuple[Node[V], str]:
+def sort_levels(root: Node[V]) -> Iterator[None]:
+    """It yields between short steps."""
+    unsorted = [iter([root])]
+    while unsorted:
+        yield
+        node = next(unsorted[-1], None)
+        if node is None:
+            unsorted.pop()
+        elif node.branches:
+            unsorted.append(iter(node.branches.values()))
+            yield from _merge_sort(node.branches.levels)
+
+
+def _merge_sort(levels: list[str]) -> Iterator[None]:
+    runs = []
+    while levels:
+        runs.append(sorted(levels[-SORTED_RUN_LEVELS_MAX:]))
+        del levels[-SORTED_RUN_LEVELS_MAX:]
+        yield
+    merged = merge(*runs)
+    while some := list(islice(merged, STEP_LEVELS_MAX)):
+        levels += some
+        yield
+
+
+def _add_or_split_child(parent: Node[V], level: str, tail: str, add_level: AddLevel) -> tuple[Node[V], str]:
     """Add a child, or split one where it departs from `tail`. Returns it and the tail's rest."""
     old = parent.children.get(level)
     if old is None:
         leaf: Node[V] = Node(tail)
-        _attach(parent, level, leaf)
+        _attach(parent, level, leaf, add_level)
         return leaf, ""
     shared = 0
     for ours, theirs in zip(tail.split("/")[1:], old.tail.split("/")[1:], strict=False):
@@ -97,18 +128,18 @@ def _add_or_split_child(parent: Node[V], level: str, tail: str) -> tuple[Node[V]
     fork: Node[V] = Node(tail[:shared])
     old_level, slash, old_tail = old.tail[shared + 1 :].partition("/")
     old.tail = slash + old_tail
-    _attach(fork, old_level, old)
+    _attach(fork, old_level, old, add_level)
     assert parent.branches
     parent.branches[level] = fork
     return fork, tail[shared:]
 
 
-def _attach(parent: Node[V], level: str, child: Node[V]) -> None:
+def _attach(parent: Node[V], level: str, child: Node[V], add_level: AddLevel) -> None:
     if parent.branches is None:
         parent.branches = Branches()
     parent.branches[level] = child
     parent.branches.count += child.count
-    insort(parent.branches.levels, level)
+    add_level(parent.branches.levels, level)
 
 
 def pop(root: Node[V], path: str) -> V | None:

@@ -31,6 +31,14 @@ class TopicTree(Generic[V]):
     def put(self, topic: str, value: V) -> None:
         radix.put(self._root, topic, value)
 
+    def load(self, topic: str, value: V) -> None:
+        """Like `put`, which is slow for many topics in no order. Use the tree only after `finish_load`."""
+        radix.put(self._root, topic, value, list.append)
+
+    def finish_load(self) -> Iterator[None]:
+        """It yields between short steps."""
+        return radix.sort_levels(self._root)
+
     def pop(self, topic: str) -> V | None:
         return radix.pop(self._root, topic)
 

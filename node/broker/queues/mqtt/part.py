@@ -15,6 +15,7 @@ from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
 from node.broker.queues.mqtt import commands, lifecycle, rows
 from node.broker.queues.mqtt.handlers import HANDLERS
+from node.broker.queues.mqtt.retained import RetainedStore
 from node.broker.queues.mqtt.rows import session_head
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
@@ -39,6 +40,7 @@ class MqttPart(ShardPart):
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
         self.state: MqttState = MqttState(engine)
+        self._loaded_retained = RetainedStore()  # for the next `restore`
 
     def handlers(self) -> Mapping[int, Handler]:
         return {kind: partial(self._apply, handler) for kind, handler in HANDLERS.items()}
@@ -64,8 +66,12 @@ class MqttPart(ShardPart):
     def take_early_rows(self, _version: int) -> list[Row]:
         return rows.take_early_rows(self.state)
 
+    def load_early(self, key: bytes, value: bytes) -> bool:
+        return rows.load_retained(self._loaded_retained, key, value)
+
     def restore(self, _version: int, stored: StoredRows) -> Steps[None]:
         self.state = MqttState(self._engine)
+        self.state.retained, self._loaded_retained = self._loaded_retained, RetainedStore()
         yield from rows.restore(self.state, stored)
         self._refresh_timers_and_flags(0)
 

@@ -1,5 +1,6 @@
 """The retained messages of the vhosts whose home is this shard. They are state, and keep no log entry alive."""
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, NamedTuple
@@ -88,6 +89,21 @@ class RetainedStore(SelfSizing):
         if (old := topics.tree.get(topic)) is not None:
             self._update_totals(vhost, topic, old, -1)
         topics.tree.put(topic, message)
+        self._count_new(vhost, topic, message)
+
+    def load(self, vhost: int, topic: str, message: RetainedMessage) -> None:
+        """Add a message of a checkpoint. Use the store only after `finish_load`."""
+        if vhost not in self.by_vhost:
+            self.by_vhost[vhost] = RetainedTopics()
+        self.by_vhost[vhost].tree.load(topic, message)
+        self._count_new(vhost, topic, message)
+        self.dirty.clear()
+
+    def finish_load(self) -> Iterator[None]:
+        for topics in self.by_vhost.values():
+            yield from topics.tree.finish_load()
+
+    def _count_new(self, vhost: int, topic: str, message: RetainedMessage) -> None:
         self._update_totals(vhost, topic, message, 1)
         if message.expires_ms:
             self.timers.add(message.expires_ms, (vhost, topic), len(topic))

@@ -30,7 +30,7 @@ from node.broker.queues.commands.fields import (
 )
 from node.broker.queues.commands.framing import U64, U64_PAIR
 from node.broker.queues.mqtt.evictions import Evictions
-from node.broker.queues.mqtt.retained import UNDATED, Date, RetainedMessage, TopicKey
+from node.broker.queues.mqtt.retained import UNDATED, Date, RetainedMessage, RetainedStore, TopicKey
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.mqtt.wills import NO_SIGN, ClientKey, DueWill, LastSign, WaitingRequest
@@ -40,7 +40,6 @@ _COUNTERS_KEY, _SESSION_PREFIX, _WILL_PREFIX, _WAITERS_PREFIX, _RETAINED_PREFIX,
     PREFIX + bytes((section,)) for section in range(6)
 )
 STEP_ROWS_MAX = 128
-_SORT_KEY_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 _STALE_IDS = struct.Struct(">QQQ")
 _EVICTIONS = struct.Struct(">QQQQ")
@@ -111,16 +110,28 @@ def _mark_saved(state: MqttState) -> None:
     state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
 
 
+def load_retained(retained: RetainedStore, key: bytes, value: bytes) -> bool:
+    """Returns whether the row is that of a retained message. Raises ValueError if it is malformed."""
+    if not key.startswith(_RETAINED_PREFIX):
+        return False
+    reader = FieldReader(value)
+    topic, record, (expires_ms,) = reader.text(), reader.blob(), reader.fixed(U64)
+    date = Date(*reader.fixed(U64_PAIR)) if reader.has_more else UNDATED
+    reader.finish()
+    retained.load(FieldReader(key, 2).fixed(U64)[0], topic, RetainedMessage(record, expires_ms, date))
+    return True
+
+
 def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> Steps[None]:
-    """Fill a new state. Each row is freed as it is decoded. Raises ValueError for a malformed row."""
-    ordered = []
+    """Fill a new state that has loaded its retained messages. Each row is freed as it is decoded.
+
+    Raises:
+        ValueError: a row is malformed.
+    """
+    yield from state.retained.finish_load()
+    rows.sort(reverse=True)
     while rows:
-        ordered.append((_restore_order(rows[-1]), *rows.pop()))
-        if not len(ordered) % STEP_ROWS_MAX:
-            yield
-    ordered.sort(reverse=True)
-    while ordered:
-        _, key, value = ordered.pop()
+        key, value = rows.pop()
         if key[:2] not in _ROW_READERS:
             raise ValueError(f"row {key!r} is not of a queue machine")
         reader = FieldReader(value)
@@ -128,16 +139,6 @@ def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> Steps[None]:
         reader.finish()
         yield
     _mark_saved(state)
-
-
-def _restore_order(row: tuple[bytes, bytes]) -> bytes:
-    """By key, but retained messages by topic: a wide level of the tree is much faster to build in order."""
-    key, value = row
-    return (
-        key[: 2 + U64.size] + FieldReader(value).blob()[:_SORT_KEY_BYTES_MAX]
-        if key[:2] == _RETAINED_PREFIX
-        else key
-    )
 
 
 def _encode_counters(state: MqttState) -> bytes | None:
@@ -285,12 +286,6 @@ def _retained_row(topic_key: TopicKey, message: RetainedMessage | None) -> Row:
     return key, b"".join((name, pack_blob(message.record), U64.pack(message.expires_ms), date))
 
 
-def _read_retained(state: MqttState, key: FieldReader, value: FieldReader) -> None:
-    topic, record, (expires_ms,) = value.text(), value.blob(), value.fixed(U64)
-    date = Date(*value.fixed(U64_PAIR)) if value.has_more else UNDATED
-    state.retained.put(key.fixed(U64)[0], topic, RetainedMessage(record, expires_ms, date))
-
-
 def _hashed_name_key(section: bytes, vhost: int, name: bytes) -> bytes:
     return section + U64.pack(vhost) + sha256(name).digest()
 
@@ -309,6 +304,5 @@ _ROW_READERS = {
     _SESSION_PREFIX: _read_session,
     _WILL_PREFIX: _read_will,
     _WAITERS_PREFIX: _read_waiters,
-    _RETAINED_PREFIX: _read_retained,
     _EVICTIONS_KEY: _read_evictions,
 }

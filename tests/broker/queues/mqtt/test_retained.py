@@ -1,10 +1,12 @@
 """Retained messages: limits, expiry, and reading them page by page."""
 
+import sys
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import ApplyContext
+from cluster.replication.state_machine import ApplyContext, Row
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
@@ -12,6 +14,7 @@ from node.broker.queues.mqtt import lifecycle, pages, queries
 from node.broker.queues.mqtt.commands import Retained
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state import timer_heap
+from node.broker.topics.radix import SORTED_RUN_LEVELS_MAX
 from node.storage.lmdb.schema import ROW_KEY_BYTES_MAX
 from tests.broker.queues.mqtt.shard import VHOST, Shard
 from tests.counting import counted
@@ -178,3 +181,20 @@ def test_no_step_of_a_load_grows_with_the_retained_messages() -> None:
         return max(lines)
 
     assert longest_step(1_000) < 1.2 * longest_step(250)
+
+
+def test_a_load_keeps_no_row_of_a_retained_message_and_sorts_the_topics() -> None:
+    shard, topics = Shard(), [f"a/{number}" for number in range(2 * SORTED_RUN_LEVELS_MAX + 1)]
+    store(shard, *named(*topics), count_max=len(topics))
+    rows, machine = shard.machine.checkpoint(full=True), shard.machine.blank()
+    held_by_test, held_at_end = [sys.getrefcount(row) for row in rows], []
+
+    def read() -> Iterator[Row]:
+        yield from rows
+        held_at_end.extend([sys.getrefcount(row) for row in rows])
+
+    machine.restore(read())
+    assert sum(held_at_end) - sum(held_by_test) < 10
+    (loaded,) = machine.state_of(MqttState).retained.by_vhost.values()
+    assert [topic for topic, _ in loaded.tree.items()] == sorted(topics)
+    assert not machine.checkpoint(full=False)
