@@ -1,19 +1,30 @@
 """A node with little memory catches up by a snapshot of a state that fills a good part of that memory."""
 
+import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
-from integration.harness import READY_S_MAX, Cluster, wait_for
+from integration.cgroups.container import contained
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_stream import OK, RawStream, open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
 from integration.limits.many_messages import capped
+from integration.mqtt.cluster import MqttCluster, port
+from integration.mqtt.raw_client import RawClient
+from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames
 
 CAP_BYTES = 320 << 20
 STREAMS = [f"part.{number}" for number in range(16)]
 NAMES = [f"{number:0255}" for number in range(10_000)]
 """Their offsets take some 70 MiB of memory in all streams together."""
+TOPICS = [f"camera/{number}" for number in range(2_400)]
+PAYLOAD = bytes(range(256)) * 400
+"""All together take 234 MiB, which is nearly the default of `mqtt_retained_bytes_max`."""
+NO_SUBSCRIBERS = 0x10
+COPY_S_MAX = 300
 
 
 @pytest.mark.long
@@ -39,3 +50,38 @@ def test_late_node_installs_a_large_state_without_running_out_of_memory(tmp_path
             for stream in STREAMS:
                 assert client.call(frames.query_offset(1, NAMES[-1], stream)).code == OK
         assert late.is_running, late.last_words()
+
+
+@pytest.mark.long
+@pytest.mark.cgroup_v2
+@pytest.mark.timeout(900)
+def test_wiped_node_of_512_mib_copies_a_large_state_of_retained_messages(tmp_path: Path) -> None:
+    cluster = MqttCluster(tmp_path, {"shards": 1}, is_relayed=False)
+    wiped, other, _ = cluster.nodes
+    with contained([wiped], 512 << 20) as (container,), cluster:
+        wiped.kill()
+        shutil.rmtree(wiped.home / "data")
+        with RawClient(port(other)) as client:
+            assert client.ask(mqtt.connect(user="guest", password="guest")).reason == 0
+            for topic in TOPICS:
+                assert client.ask(mqtt.publish(topic, PAYLOAD, qos=1, retain=True)).reason in (
+                    0,
+                    NO_SUBSCRIBERS,
+                )
+        wiped.start()
+        assert wait_for(lambda: not wiped.is_running or _has_copied(wiped), COPY_S_MAX)
+        assert not container.kills()
+        cluster.wait_ready()
+        other.kill()  # the wiped node is needed for a majority now
+        with RawClient(port(wiped)) as client:
+            assert client.ask(mqtt.connect(user="guest", password="guest")).reason == 0
+            client.ask(mqtt.subscribe(1, (TOPICS[0], 0)))
+            assert client.ask().payload == PAYLOAD
+        assert not container.kills()
+
+
+def _has_copied(node: Node) -> bool:
+    with suppress(OSError):
+        has_rows = node.metric("warren_snapshot_received_bytes_total") > 0.9 * len(TOPICS) * len(PAYLOAD)
+        return has_rows and node.status()["is_ready"]
+    return False
