@@ -109,6 +109,10 @@ class ExchangeType(Generic[BindingT]):
         """
         raise NotImplementedError
 
+    def last_visit_count(self) -> int:
+        """How many nodes of its index the last `match` has visited, if that depends on the key."""
+        return 0
+
 
 def signature_of(binding_key: str, bindings: Collection[BindingView]) -> Hashable:
     """Stands for all bindings of an exchange that have one key. None: there are none.

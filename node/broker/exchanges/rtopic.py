@@ -22,11 +22,13 @@ class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3
     def _reached(self, routing_keys: Sequence[str]) -> Collection[TrieNode[BindingT]]:
         """Visit each node at most once, with all positions in the patterns that its key can lead to."""
         reached: dict[TrieNode[BindingT], None] = {}
+        self.trie.visit_count = 0
         for masks, starts, ends in key_masks(map(_without_repeated_hashes, routing_keys)):
             stars, hashes = masks.pop("*", 0), masks.pop("#", 0)
             work = [(self.trie.root, starts)]
             while work:
                 node, positions = work.pop()
+                self.trie.visit_count += 1
                 at_hashes = positions & hashes
                 positions |= at_hashes << 1  # `#` needs no word
                 if positions & ends:

@@ -34,5 +34,8 @@ class Topic(ExchangeType[BindingT], name="topic"):
         """The bindings whose pattern matches one of the routing keys, each once."""
         return [binding for node in self._reached(routing_keys) for binding in node.bound]
 
+    def last_visit_count(self) -> int:
+        return self.trie.visit_count
+
     def _reached(self, routing_keys: Sequence[str]) -> Collection[TrieNode[BindingT]]:
         return self.trie.reached(*routing_keys)

@@ -38,10 +38,13 @@ class TrieNode(CountedByOwner, Generic[T]):
 
 
 class TopicTrie(Generic[T]):
-    __slots__ = ("root",)
+    """`visit_count`: of the nodes, by the last lookup."""
+
+    __slots__ = ("root", "visit_count")
 
     def __init__(self) -> None:
         self.root: TrieNode[T] = TrieNode()
+        self.visit_count = 0
 
     def add(self, pattern: str, bound: T) -> TrieNode[T]:
         """Bind `bound` to a pattern, and return the pattern's node."""
@@ -74,12 +77,14 @@ class TopicTrie(Generic[T]):
     def reached(self, *routing_keys: str) -> Collection[TrieNode[T]]:
         """The nodes of all patterns that match one of the routing keys."""
         reached: dict[TrieNode[T], None] = {}
+        visit_count = 0
         for masks, starts, ends in key_masks(routing_keys):
             before_words = masks["*"] = (1 << ends.bit_length()) - 1 - ends
             masks["#"] = 0
             work = [(self.root, starts)]
             while work:
                 node, positions = work.pop()
+                visit_count += 1
                 if positions & ends:
                     reached[node] = None
                 children = node.children
@@ -92,6 +97,7 @@ class TopicTrie(Generic[T]):
                         work.append((children[word], positions | later))
                     elif matched := positions & masks[word]:
                         work.append((children[word], matched << 1))
+        self.visit_count = visit_count
         return reached
 
     def match_within_limit(self, routing_key: str, paths_max: int) -> Collection[TrieNode[T]] | None:

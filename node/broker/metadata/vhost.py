@@ -33,6 +33,8 @@ EMPTY_VHOST_MEMORY_BYTES = 10 << 10
 """The memory of an empty one, with its predeclared exchanges."""
 ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
+COSTLY_VISITS_MIN = 256
+"""A match that visits so many nodes of an index takes longer than all else that a message needs."""
 INDEXED_EXCHANGES_MAX = 16
 """Each message is looked up in all `key_indexes` of its exchange, also in those of exchanges that it will not pass."""
 
@@ -67,6 +69,9 @@ class Vhost:
     Args:
         rows: records each change for the next checkpoint.
         version: rises with every change that can alter a route, unless the route led to no queue.
+
+    Attributes:
+        costly_visits: the sum of `last_visit_count` over the costly matches. Whoever paces them resets it.
     """
 
     __slots__ = (
@@ -78,6 +83,7 @@ class Vhost:
         "_has_cached_queue_lookups",
         "_routes_version",
         "_rows",
+        "costly_visits",
         "exchanges",
         "name",
         "queues",
@@ -93,6 +99,7 @@ class Vhost:
         self.queues: dict[str, QueueNode] = {}
         self.exchanges: dict[str, ExchangeNode] = {}
         self.vhost_policies = VhostPolicies()
+        self.costly_visits = 0
         self._rows = rows
         self._authors = authors
         self._routes_version = version
@@ -350,6 +357,8 @@ class Vhost:
     ) -> Collection[Binding]:
         if node.record.name:
             matched = node.matcher.match(routing_keys, message)
+            if (visits := node.matcher.last_visit_count()) >= COSTLY_VISITS_MIN:
+                self.costly_visits += visits
             if node.record.name == "amq.topic" and TEMPORARY_KEY_PREFIX in "".join(routing_keys):
                 matched = _without_wildcards_for_temporary_topics(node, routing_keys, message)
         else:  # the default exchange is the alternate exchange of another one, or a message is being traced

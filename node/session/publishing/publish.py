@@ -64,8 +64,8 @@ def publish(  # noqa: C901 - the hot path
     Returns:
         How many runs were submitted. The next one has a message that this node cannot route. But a binding made
         elsewhere may not have come here yet: publish the rest once the metadata is current. If it is, the next run
-        goes to a queue that moves: publish the rest after `MovingQueues.ended`. Before all that, a server may have to
-        decide its permissions.
+        goes to a queue that moves, or the turn has no time for it: publish the rest after `MovingQueues.ended`.
+        Before all that, a server may have to decide its permissions.
 
     Raises:
         SoftError: 403 or 404 as in `route`, or 406 for a wrong property. All messages before it were submitted.
@@ -184,9 +184,11 @@ def _route_and_add(
     *,
     is_current: bool,
 ) -> bool:
-    """Route a run whose plan is not cached, and add it. False: it must wait; see `route`."""
+    """Route a run whose plan is not cached, and add it. False: it must wait; see `route` and `MatchBudget`."""
     args, count, packed = run
     plans, flags = publisher.session.plans, args[-1]
+    if publisher.session.context.router.match_budget.must_wait(publisher.session.conn, plans.vhost):
+        return False
     is_traced = plans.vhost in publisher.session.context.firehose.vhosts
     key = key_class(args, plans.indexes) if is_current and not flags & SPECIAL_FLAG else None
     if (plan := unroutable.get((key, flags))) is not None:

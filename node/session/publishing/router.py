@@ -18,6 +18,7 @@ from node.message.properties import BasicProperties
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import NodeCounters
 from node.session.publishing.held_queues import HeldQueues
+from node.session.publishing.match_budget import MatchBudget
 from node.session.publishing.route_cache import (
     NOWHERE,
     WIDE_PLAN_QUEUES_MIN,
@@ -159,7 +160,7 @@ class QueueMoving(NoPlanYet):
 
 
 class QueuesNotReady(QueueMoving):
-    """It has more new queues than a turn has time for. The same signal fires soon."""
+    """It has more new queues, or costs more to match, than a turn has time for. The same signal fires soon."""
 
 
 class QueueHeld(QueueMoving):
@@ -185,6 +186,7 @@ class Router:
         "_token_plans",
         "_wide_plans",
         "held",
+        "match_budget",
         "moves",
         "node",
         "topics",
@@ -195,6 +197,7 @@ class Router:
     ) -> None:
         self.node = node
         self.moves = moves
+        self.match_budget = MatchBudget(node, moves)
         self.held = HeldQueues()
         self._queue_creator = creator
         self._cleared_version = -1
@@ -403,11 +406,15 @@ class TopicPlans:
     Args:
         is_local: False: the publisher delivers to this node's clean sessions itself.
         may_be_held: False: its messages also go to `HeldQueues`, because the messages of others wait behind them.
+        conn: the connection whose `MatchBudget` its messages spend, if any.
     """
 
-    __slots__ = ("_is_local", "_may_be_held", "_plans", "_router")
+    __slots__ = ("_conn", "_is_local", "_may_be_held", "_plans", "_router")
 
-    def __init__(self, router: Router, vhost: str, *, is_local: bool, may_be_held: bool = True) -> None:
+    def __init__(
+        self, router: Router, vhost: str, *, is_local: bool, may_be_held: bool = True, conn: int | None = None
+    ) -> None:
+        self._conn = conn
         self._router = router
         self._may_be_held = may_be_held
         self._plans = router.shared_plans(vhost)
@@ -421,6 +428,8 @@ class TopicPlans:
         entry = plans.known(router.node.metadata.routes_version).get(key)
         if entry is not None and sender not in entry.plan.uids:
             return entry.plan
+        if self._conn is not None and router.match_budget.must_wait(self._conn, plans.vhost):
+            raise QueuesNotReady
         message = DecodedMessage(properties, router.node.random_bytes)
         plan = router.plan(
             plans, TOPIC_EXCHANGE, (record_key_of(topic),), message,

@@ -64,6 +64,13 @@ class Topology(MetadataPart):
         for host in self._vhosts.values():
             host.clear_route_cache()
 
+    def take_costly_visits(self, vhost: str) -> int:
+        """See `Vhost.costly_visits`. That is local to a replica."""
+        if (host := self._vhosts.get(vhost)) is None:
+            return 0
+        visits, host.costly_visits = host.costly_visits, 0
+        return visits
+
     def is_trace_key_bound(self, vhost: str, routing_key: str) -> bool:
         """Whether a binding of the firehose's exchange matches a key."""
         matcher = self._vhosts[vhost].exchanges[TRACE_EXCHANGE].matcher

@@ -106,7 +106,9 @@ class Publishing:
         self.fanout_window: FanoutWindow | None = None
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a persistent session reaches this node's subscribers through it too.
-        self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_persistent)
+        self._plans = TopicPlans(
+            session.context.router, session.vhost, is_local=session.is_persistent, conn=session.conn
+        )
         self._acks: AnswerOrder[int, Reason] | None = None  # from the first ack that waits for a group on
         self._bundler: Bundler | None = None
         self._in_flight_groups: Collection[int] = ()  # of all that is in flight, and perhaps more
