@@ -119,6 +119,20 @@ class RetainedMessages:
             self._stage.blame(f"{node.name} has {len(received)} of {self.confirmed} retained messages")
         reader.cancel()
 
+    async def clear(self, route: Route) -> None:
+        """By empty messages, which is much quicker than `delete`. But an alarm would block them."""
+        driver = Retainer(5)
+        peer = Peer(self._stage, route, driver)
+        with contextlib.suppress(OSError), contextlib.closing(peer):
+            await peer.log_in(self._prefix)
+            for number in range(self._sent):
+                driver.retain(f"{self._prefix}/{number}", b"", number + 1)
+            peer.flush()
+            async with asyncio.timeout(PATIENCE_S):
+                await peer.until(lambda: peer.done > self._sent)
+            self._sent = self.confirmed = 0
+        await self.delete()
+
     async def delete(self) -> None:
         numbers, self._sent, self.confirmed = range(self._sent), 0, 0
         for first in numbers[::WINDOW]:

@@ -7,7 +7,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from integration.harness import Node
+from integration import fork_server
+from integration.harness import HOST, Node
 from integration.soak.memory.stage import PATIENCE_S, Failure, Stage
 from integration.soak.memory.watch import Watch
 from tests.management.advice_texts import PLACEHOLDER, commands_in
@@ -67,7 +68,8 @@ class Operator:
         return steps
 
     async def _run(self, node: Node, command: str) -> None:
-        done = await asyncio.to_thread(node.command, *shlex.split(command))
+        words = [*shlex.split(command), "--url", f"http://{HOST}:{node.http}"]
+        done = await asyncio.to_thread(fork_server.run, words, PATIENCE_S)
         self._stage.note(f"it has ended with {done.returncode}: {(done.stdout + done.stderr).strip()}")
 
     async def _restart(self, node: Node) -> None:

@@ -27,6 +27,7 @@ PUSH_BYTES_MAX = 2 * LIMIT_BYTES
 HELD_S = 15
 """Publishers that get no confirm for so long are taken to be held up."""
 BACKLOG_S_MAX = 120
+UNHELD_BYTES_MIN = LIMIT_BYTES // 4
 OVERFILL_BYTES = 1024 * MIB
 """Other files take so much more than the disk alarm allows. A node counts the free pages of its store as space."""
 
@@ -115,11 +116,17 @@ class Scene:
             lambda: confirmed_bytes() > PUSH_BYTES_MAX or self._stage.elapsed_s > end_s,
             HELD_S,
         )
-        self._stage.note(f"{confirmed_bytes() // MIB} MiB were confirmed for them")
-        remedies = {
-            "close the connections that do not read": close_readers,
-            "close these connections": close_readers,
-        }
+        self._stage.note(f"{confirmed_bytes() // MIB} MiB were confirmed to their publishers")
+        for _, crowd in pairs:
+            # Its reader was closed, or reads from the disk. It would only take the processor from the operator.
+            if crowd.confirmed_bytes > UNHELD_BYTES_MIN:
+                await crowd.stop()
+        closing = (
+            "the connections that do not read",
+            "are blocked or do not read",
+            "close these connections",
+        )
+        remedies = dict.fromkeys(closing, close_readers)
         if self._draw.random() < 0.5:  # otherwise the operator takes the alarm's command
             remedies |= {"subscriber read": let_read, "subscribers read": let_read}
         await self._recover(remedies)
@@ -131,7 +138,7 @@ class Scene:
     async def wiped_node(self) -> None:
         """It copies retained messages, up to their default limit, and must serve them all."""
         size_bytes, total_bytes = (
-            self._draw.choice((32 * KIB, 128 * KIB)),
+            self._draw.choice((64 * KIB, 256 * KIB)),
             self._draw.choice((128, 256, 256)) * MIB,
         )
         retained = RetainedMessages(self._stage, self._name, self._draw.randbytes(size_bytes))
@@ -149,8 +156,9 @@ class Scene:
         await self._await_whole()
         self._stage.note(f"{node.name} has rejoined")
         await retained.check(node)
+        self._stage.note(f"its {retained.confirmed:,} retained messages were checked")
         await self._recover(remedies)
-        await retained.delete()
+        await retained.clear(route)
 
     def _draw_nodes(self) -> list[Node]:
         """Mostly one, which then takes the whole load."""
@@ -209,7 +217,8 @@ class Scene:
 
 
 def _remedies_for(crowd: Crowd, store: Store) -> Remedies:
-    return {"consume or purge messages": store.consume, "warren connections close NAME": crowd.stop}
+    closing = ("warren connections close NAME", "close the connections that are blocked")
+    return {"consume or purge messages": store.consume, **dict.fromkeys(closing, crowd.stop)}
 
 
 def _names(nodes: Sequence[Node]) -> str:
