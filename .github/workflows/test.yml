@@ -36,5 +36,7 @@ jobs:
       - run: make install PYTHON=python
       - run: make check
         if: matrix.python == '3.11' && matrix.runner == 'ubuntu-24.04'
+      # The tests of memory make cgroups. Without this right they would need a guest, which ARM does not have.
+      - run: sudo chown "$USER" /sys/fs/cgroup /sys/fs/cgroup/cgroup.procs
       - run: make test
       - run: make smoke ARGS="-k 'not containers and not page'"
