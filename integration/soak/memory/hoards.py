@@ -65,7 +65,16 @@ class UnusedQueues:
                     await peer.until(lambda sent=sent: peer.done + WINDOW > sent)
 
     async def delete(self) -> None:
-        """By the HTTP API, which also serves when a node admits no more connections."""
+        """All at once, and what is left by the HTTP API, which also serves when a node admits no connections."""
+        driver = QueueManager()
+        peer = Peer(self._stage, Route(self._stage.site.nodes[0], "amqp091", is_tls=False), driver)
+        with contextlib.suppress(OSError), contextlib.closing(peer):
+            await peer.log_in(self._prefix)
+            for name in self.names:
+                driver.request(methods.QueueDelete(queue=name))
+            peer.flush()
+            await while_it_moves(lambda: peer.done, lambda: peer.is_closed or peer.done > len(self.names))
+        del self.names[: max(peer.done - 1, 0)]
         while self.names:
             names, self.names = self.names[:WINDOW], self.names[WINDOW:]
             await asyncio.gather(*(self._stage.api("DELETE", f"queues/%2F/{name}") for name in names))
