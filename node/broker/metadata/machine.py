@@ -286,7 +286,7 @@ class MetadataMachine(MetadataParts):
         while left:
             kind, uid, fields = decode_row(*left.pop())
             restorers[kind](kind, uid, fields)
-            if not len(left) % STEP_ITEMS:
+            if kind == RowKind.POLICY or not len(left) % STEP_ITEMS:  # a policy analyses its pattern
                 yield
         yield from self.colocation.finish_restore()
         yield from self._context.rows.mark_restored()

@@ -9,9 +9,9 @@ import struct
 import sys
 from array import array
 from bisect import bisect_right
-from collections import defaultdict
 from collections.abc import Collection, Sequence
 from functools import lru_cache
+from itertools import compress, count
 
 from node.errors import PreconditionFailed
 
@@ -57,14 +57,14 @@ class Automaton:
         return max(self._required_prefix(), "" if is_large else self._text_before_accepting(), key=len)
 
     def _required_prefix(self) -> str:
+        may_match = [
+            is_accepting or not is_absorbing
+            for is_accepting, is_absorbing in zip(self._accepting, self._is_absorbing, strict=True)
+        ]
         text, state = "", 0
         while not self._accepting[state] and len(text) < REQUIRED_TEXT_SIZE_MAX:
             row = self._transitions[state]
-            char_classes = [
-                char_class
-                for char_class, target in enumerate(row)
-                if self._accepting[target] or not self._is_absorbing[target]
-            ]
+            char_classes = list(compress(count(), map(may_match.__getitem__, row)))
             if not (character := self._only_character(char_classes)):
                 break
             text, state = text + character, row[char_classes[0]]
@@ -72,17 +72,15 @@ class Automaton:
 
     def _text_before_accepting(self) -> str:
         """What a name has just before it reaches an accepting state for the first time."""
-        edges_into: defaultdict[int, list[tuple[int, int]]] = defaultdict(list)
-        for state, row in enumerate(self._transitions):
-            if not self._accepting[state]:
-                for char_class, target in enumerate(row):
-                    edges_into[target].append((state, char_class))
-        text, states = "", {state for state, is_accepting in enumerate(self._accepting) if is_accepting}
+        sources = [state for state, is_accepting in enumerate(self._accepting) if not is_accepting]
+        targets_by_class = list(zip(*[self._transitions[state] for state in sources], strict=True))
+        text, states = "", set(range(len(self._accepting))).difference(sources)
         while 0 not in states and len(text) < REQUIRED_TEXT_SIZE_MAX:
-            edges = [edge for state in states for edge in edges_into[state]]
-            if not (character := self._only_character({char_class for _, char_class in edges})):
+            char_classes = list(compress(count(), map(states.intersection, targets_by_class)))
+            if not (character := self._only_character(char_classes)):
                 break
-            text, states = character + text, {source for source, _ in edges}
+            leads_there = map(states.__contains__, targets_by_class[char_classes[0]])
+            text, states = character + text, set(compress(sources, leads_there))
         return text
 
     def _only_character(self, char_classes: Collection[int]) -> str:
