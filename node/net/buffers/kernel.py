@@ -1,7 +1,7 @@
 """How Linux is told the size of a socket's buffers, and asked what they hold. Sizes include the kernel's overhead.
 
-Left alone, the kernel grows a receive buffer up to `net.ipv4.tcp_rmem`, and never shrinks it. SO_RCVBUF locks a size,
-but only up to `net.core.rmem_max`, by default too little for a distant client. SO_RCVLOWAT grows a buffer beyond that,
+Left alone, the kernel grows a receive buffer up to net.ipv4.tcp_rmem, and never shrinks it. SO_RCVBUF locks a size,
+but only up to net.core.rmem_max, by default too little for a distant client. SO_RCVLOWAT grows a buffer beyond that,
 while SO_BUF_LOCK has lifted the lock. Linux has that option since 5.14, and gVisor lacks it.
 
 A send buffer is left to the kernel, and TCP_NOTSENT_LOWAT bounds the part that is not sent yet. The rest is on its way,
@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 BASE_BYTES: Final = 16 << 10
 """Each buffer begins with this size. It takes a handshake, and some packets of any network card."""
 KERNEL_DEFAULT_BYTES: Final = 128 << 10
-"""With this size a receive buffer would begin, by the default of `net.ipv4.tcp_rmem`."""
+"""With this size a receive buffer would begin, by the default of net.ipv4.tcp_rmem."""
 SEND_BYTES_MAX: Final = 4 << 20
-"""The default of `net.ipv4.tcp_wmem`, which bounds a send buffer too."""
+"""The default of net.ipv4.tcp_wmem, which bounds a send buffer too."""
 _RECEIVE_BYTES_DEFAULT_MAX: Final = 6 << 20
 _SO_MEMINFO, _SO_BUF_LOCK, _RECEIVE_LOCK = 55, 72, 2  # asm-generic/socket.h, linux/socket.h
 _MEMINFO: Final = struct.Struct("I12xII")  # rmem_alloc, fwd_alloc, wmem_queued
