@@ -24,6 +24,7 @@ BATCH = 100
 PUSH_S = 30
 PUSH_BYTES_MAX = 2 * LIMIT_BYTES
 """A crowd publishes for so long, or until so much is confirmed."""
+SURGE_S = 120
 HELD_S = 15
 """Publishers that get no confirm for so long are taken to be held up."""
 BACKLOG_S_MAX = 120
@@ -75,6 +76,7 @@ class Scene:
             await self._recover({"delete other files": delete_other_file, **_remedies_for(crowd, store)})
         finally:
             await delete_other_file()
+        await self._surge(crowd, store)
         await self._finish(crowd, store)
 
     async def memory_alarm(self) -> None:
@@ -86,6 +88,7 @@ class Scene:
         crowd.start(BATCH)
         await asyncio.sleep(PUSH_S)
         await self._recover({"delete unused queues": queues.delete, **_remedies_for(crowd, store)})
+        await self._surge(crowd, store, {"delete unused queues": queues.delete})
         await self._finish(crowd, store)
         await queues.delete()
 
@@ -201,6 +204,11 @@ class Scene:
             if self._stage.elapsed_s > end_s:
                 stuck = [flow.topic for flow, count in before if flow.confirmed == count]
                 raise Failure(f"these flows get no confirms, although the alarms end: {stuck}")
+
+    async def _surge(self, crowd: Crowd, store: Store, remedies: Remedies | None = None) -> None:
+        """The end of an alarm frees all publishers at once, and they send what they have held back."""
+        await until(lambda: not crowd.connected or crowd.confirmed_bytes > PUSH_BYTES_MAX, SURGE_S)
+        await self._recover({**(remedies or {}), **_remedies_for(crowd, store)})
 
     async def _finish(self, crowd: Crowd, store: Store) -> None:
         await crowd.stop()
