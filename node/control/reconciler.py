@@ -130,7 +130,7 @@ class Reconciler(ControlLoop):
         if not self._directory[record.group].leads or uid in self._metadata.moves.active:
             return None
         is_change = self._queues[record.group].arguments_of(uid) is not None
-        verdict = self.admission.admit(record) if is_change else Verdict.ADMITTED
+        verdict = self.admission.admit(record) if is_change else self.admission.admit_creation(record)
         if verdict is Verdict.ADMITTED:
             self._submit(record.group, command)
         return verdict

@@ -12,7 +12,7 @@ from typing import Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import Settings, settings_of
-from node.broker.queues.commands.costs import state_bytes
+from node.broker.queues.commands.costs import creation_bytes, spare_bytes, state_bytes
 from node.broker.queues.machine import QueueMachine
 from node.control.jobs import Growth
 from node.errors import ResourceError
@@ -55,11 +55,23 @@ class SettingsAdmission:
 
     def admit(self, record: QueueRecord) -> Verdict:
         """Charge the command that gives a queue the effective arguments of its record."""
-        memory, size_bytes = self._memory, self._cost_bytes(record)
+        return self._admit(self._cost_bytes(record), self._reserve_left_bytes)
+
+    def admit_creation(self, record: QueueRecord) -> Verdict | None:
+        """Charge the creation of a queue that nobody has used yet. None: it has no room, and nobody waits for it.
+
+        It leaves half of the reserve to changes, for which an operator waits.
+        """
+        reserve_bytes = self._reserve_left_bytes - self._memory.reserved(JOB_BYTE) // 2
+        verdict = self._admit(creation_bytes(record.settings), reserve_bytes)
+        return None if verdict is Verdict.NO_ROOM else verdict
+
+    def _admit(self, size_bytes: int, reserve_bytes: int) -> Verdict:
+        memory = self._memory
         if size_bytes:
             if not memory.is_recovering_from_oom and size_bytes <= memory.available(JOB_BYTE):
                 self._reserved_bytes = 0
-            elif size_bytes <= self._reserve_left_bytes:
+            elif size_bytes <= reserve_bytes:
                 self._reserved_bytes += size_bytes
             elif memory.is_measured(JOB_BYTE) or memory.is_exhausted(JOB_BYTE, is_urgent=False):
                 return Verdict.NO_ROOM
@@ -76,8 +88,9 @@ class SettingsAdmission:
         """Without a local replica, it assumes the worst."""
         before, has_messages, after = _PLAIN, True, record.settings
         if (machine := self._queues.get(record.group)) is not None:
-            current = machine.arguments_of(record.uid)
-            before = _PLAIN if current is None else settings_of(current[0])
+            if (current := machine.arguments_of(record.uid)) is None:
+                return creation_bytes(after)  # the change creates it
+            before = settings_of(current[0])
             has_messages = machine.backlog(record.uid)[0] > 0
         may_push_out = after.is_limited or after.ttl_ms >= 0 or after.delivery_limit >= 0
         is_pushing_out = (
@@ -88,4 +101,4 @@ class SettingsAdmission:
 
 def growth_bytes(before: Settings, after: Settings) -> int:
     """What a queue keeps for new settings, however few messages it has. A backfill admits the rest."""
-    return max(state_bytes(after) - state_bytes(before), 0)
+    return max(state_bytes(after) + spare_bytes(after) - state_bytes(before) - spare_bytes(before), 0)

@@ -108,6 +108,7 @@ class ResourceAlarms:
             self._disk_measurement.add_done_callback(self._on_measured)
         self._memory_alarm.limit_bytes = self._memory_limit.poll()
         self._memory_alarm.promised_bytes = sum(self._view.reservations().values())
+        self._memory_alarm.spare_bytes = self._view.spare_bytes()
         self._memory_alarm.drainable_bytes = self._drainable_bytes()
         shortage = self._memory_alarm.poll()
         self._poll_sockets()

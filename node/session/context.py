@@ -190,7 +190,7 @@ class SessionContext:
         self.moves = MovingQueues(self.requests, self.consumers)
         self.stream_names = StreamNameAdmission(node, self.memory, self.moves)
         self.batcher = RequestBatcher(node)
-        self.queue_creator = QueueCreator(node)
+        self.queue_creator = QueueCreator(node, self.memory)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics

@@ -48,6 +48,8 @@ class MemoryAlarm:
     Attributes:
         limit_bytes: it may be changed between two polls.
         promised_bytes: likewise. State that is already stored will grow by so much, so they count as used.
+        spare_bytes: likewise. One event may make all queues grow by so much, though hardly any does. So they count as
+            used only as far as they exceed the room between the alarm and `LAST_RESORT_SHARE`.
         drainable_bytes: likewise. Input in sockets that only this alarm would keep unread. It would keep the alarm up
             for good, so it counts as free up to `LAST_RESORT_SHARE`.
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
@@ -66,7 +68,7 @@ class MemoryAlarm:
         process_limit: Callable[[int], int] = process_limit,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self.limit_bytes, self.promised_bytes = limit_bytes, 0
+        self.limit_bytes, self.promised_bytes, self.spare_bytes = limit_bytes, 0, 0
         self._charged = charged
         self._usage = usage
         self._reclaim = reclaim
@@ -101,7 +103,7 @@ class MemoryAlarm:
         # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
         mapped = used.address_space - used.data
         data, scattered = used.data - reusable.large_holes, reusable.objects + reusable.small_holes
-        gauge = partial(_Gauge, swapped=used.swapped, promised=self.promised_bytes)
+        gauge = partial(_Gauge, swapped=used.swapped, promised=self.promised_bytes, spare=self.spare_bytes)
         self.socket_bytes = charged.sockets
         outside = max(charged.total - used.resident, 0)
         taken, sockets = used.resident + outside, min(charged.sockets, outside)
@@ -151,6 +153,7 @@ class _Gauge(NamedTuple):
     scattered: int
     swapped: int
     promised: int
+    spare: int
     outside: int = 0
     sockets: int = 0
     drainable: int = 0
@@ -160,9 +163,14 @@ class _Gauge(NamedTuple):
         return self.taken - self.drainable
 
     @property
+    def uncovered(self) -> int:
+        """The part of `spare` for which there is no room above the alarm."""
+        return max(self.spare - int(self.limit * (LAST_RESORT_SHARE - ALARM_SHARE)), 0)
+
+    @property
     def used_bytes(self) -> int:
         reusable = min(self.scattered, int(self.limit * REUSABLE_SHARE) + self.swapped)
-        return self.kept + self.swapped + self.promised - reusable
+        return self.kept + self.swapped + self.promised + self.uncovered - reusable
 
     def describe(self) -> str:
         text = f"{self.taken >> 20} MiB of memory are in use, of the {self.limit >> 20} MiB {self.name}"
@@ -175,6 +183,8 @@ class _Gauge(NamedTuple):
             text += f", and {self.swapped >> 20} MiB more are swapped out to its data directory"
         if self.promised >> 20:
             text += f", and {self.promised >> 20} MiB are kept free for delayed messages of fair queues"
+        if self.uncovered >> 20:
+            text += f", and {self.uncovered >> 20} MiB are kept free for what so many queues may need at once"
         return text
 
 

@@ -19,7 +19,7 @@ from tests.node.parts import memory_guard_of
 from tests.session.client import content
 
 NAMES = [f"q{number}" for number in range(40)]
-NO_ROOM = Room(0, 32 << 10)
+NO_ROOM = Room(0, 40 << 10)
 FAIR = {"fair-by": "routing-key"}
 POLICY = "policies/%2F/p"
 
@@ -36,6 +36,7 @@ class Fleet:
             client.write(content(1, name, b"body"))
         self.records = [api.core.metadata.topology.queue("/", name) for name in NAMES]
         self.machine, self.guard = api.core.shards[self.records[0].group], memory_guard_of(api.core)
+        self.wait()
 
     def put(
         self, definition: dict[str, Any], path: str = POLICY, pattern: str = "^q", priority: int = 0
@@ -110,9 +111,12 @@ def test_limit_needs_no_room() -> None:
 
 def test_limit_that_makes_dead_letters_stops_without_room_and_says_so() -> None:
     fleet = Fleet()
+    dead_letters = {"dead-letter-exchange": "", "dead-letter-routing-key": "dead"}
+    assert fleet.put(dead_letters).status == 201
+    fleet.wait()
     fleet.peer_has(NO_ROOM)
-    answer = fleet.put({"max-length": 0, "dead-letter-exchange": "", "dead-letter-routing-key": "dead"})
-    assert answer.status == 503 and "39 of its queues keep their settings" in answer.body.decode()
+    answer = fleet.put({"max-length": 0} | dead_letters)
+    assert answer.status == 503 and "38 of its queues keep their settings" in answer.body.decode()
     fleet.peer_has(UNMEASURED_ROOM)
     fleet.wait()
     assert {each.length_max for each in fleet.settings} == {0}
@@ -131,6 +135,33 @@ def test_reconciler_waits_for_room_until_the_remedy(remedy: str) -> None:
         else:
             assert fleet.api("DELETE", POLICY).status == 204
     assert fleet.fair_count == (len(NAMES) if remedy == "more memory" else 0)
+
+
+def test_without_room_unused_queues_stay_uncreated_but_serve_their_clients() -> None:
+    fleet, names = Fleet(), [f"new{number}" for number in range(10)]
+    fleet.peer_has(NO_ROOM)
+    fleet.api.alone.declare(*names)
+    fleet.wait()
+    uids = [fleet.api.core.metadata.topology.queue("/", name).uid for name in names]
+    assert sum(map(fleet.machine.has_queue, uids)) == 1 and fleet.alarm() is None
+    fleet.api.connect().write(content(1, names[-1], b"body"))
+    fleet.wait()
+    assert fleet.machine.counts(uids[-1])[0] == 1
+    fleet.peer_has(UNMEASURED_ROOM)
+    fleet.wait()
+    assert all(map(fleet.machine.has_queue, uids))
+
+
+def test_message_for_many_new_queues_waits_for_measurements() -> None:
+    fleet, names = Fleet(), [f"new{number}" for number in range(10)]
+    fleet.peer_has(Room(64 << 10, 1 << 10))
+    client = fleet.api.connect()
+    fleet.api.alone.declare(*names)
+    uids = [fleet.api.core.metadata.topology.queue("/", name).uid for name in names]
+    client.write(b"".join([content(1, name, b"body") for name in names]))
+    assert 0 < sum(map(fleet.machine.has_queue, uids)) < len(names)
+    fleet.api.alone.wait(400)
+    assert [fleet.machine.counts(uid)[0] for uid in uids] == [1] * len(names)
 
 
 def test_change_that_outruns_the_measurements_waits_for_them() -> None:

@@ -631,7 +631,9 @@ BINDINGS = {"x-consistent-hash": ("100", {}), "headers": ("", {"x-match": "all",
 
 def _topology() -> Iterator[Row]:
     for name, arguments in QUEUES.items():
-        yield Row(name, partial(_queue, arguments), {"queue"}, (RowKind.QUEUE, *arguments))
+        yield Row(
+            name, partial(_queue, arguments), {"queue", "first use of a queue"}, (RowKind.QUEUE, *arguments)
+        )
     yield Row("exclusive queue", partial(_queue, {}, is_exclusive=True), {"queue"})
     for kind in ExchangeType.by_name:
         yield Row(f"{kind} exchange", partial(_exchange, kind), {"exchange"}, (RowKind.EXCHANGE,), count=16)

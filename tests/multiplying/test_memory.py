@@ -108,7 +108,8 @@ def result_of(name: str) -> Result:
 
 
 def fault_of(row: Row, result: Result) -> str:
-    charged = sum(result.charged.values())
+    """The charge of a declaration is the manual's bound for a queue, so it must do without that of the first use."""
+    charged = sum(result.charged.values()) - result.charged.get(charges.FIRST_USE.what, 0)
     if missing := row.charges - result.charged.keys():
         return f"it is not charged as {sorted(missing)}"
     if row.bound:

@@ -69,6 +69,15 @@ def test_promised_memory_counts_as_used() -> None:
     assert "and 30 MiB are kept free for delayed messages" in process.poll(51)
 
 
+def test_spare_memory_counts_where_the_room_above_the_alarm_is_too_small() -> None:
+    process = Process()
+    process.alarm.spare_bytes = 12 * MIB
+    assert process.poll(79) == "" and process.alarm.free_bytes == 6 * MIB
+    process.alarm.spare_bytes = 33 * MIB
+    assert process.poll(59) == ""
+    assert "and 20 MiB are kept free for what so many queues may need" in process.poll(60)
+
+
 def test_alarm_names_the_limit_that_is_near() -> None:
     """Limits of the process count what is mapped, which is more than what is resident."""
     assert "81 MiB of memory are in use, of the 100 MiB that the node" in Process().poll(81)

@@ -12,14 +12,14 @@ from cluster.replication.steps import Steps, finish
 from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.commands.consuming import range_pairs
-from node.broker.queues.commands.costs import FREE_LANES_MAX
+from node.broker.queues.commands.consuming import UNPORTIONED_MAX, range_pairs
+from node.broker.queues.commands.costs import FREE_LANES_MAX, spare_bytes
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.kind import Ranges
 from node.broker.queues.removal import total_count
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
-from node.broker.queues.state.consumer import PORTION_RUNS, UNPORTIONED_MAX, Consumer
+from node.broker.queues.state.consumer import PORTION_RUNS, Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.id_pool import IdPool
 from node.broker.queues.state.id_timers import DedupIdTimers
@@ -71,6 +71,7 @@ class Engine:
         absence_due_ts: the latest of those timers that may wait for a client.
         retimed: the timed queues that this entry has changed.
         reserving: the queues with `Kind.reserved_bytes`, and some that had any. It is not replicated.
+        spare_bytes: the sum of `costs.spare_bytes` over `queues`.
         inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox has letters that are due.
@@ -135,10 +136,12 @@ class Engine:
             if queue.dedup_window.limits is not None:
                 self.id_timers.rearm(queue)
                 yield
-        self.refcounts = EntryRefCounts()
+        self.refcounts, self.spare_bytes = EntryRefCounts(), 0
         loaded = list(stored.values())
         for start in range(0, len(loaded), STEP_TIMERS_MAX):
-            self.refcounts.add_loaded(loaded[start : start + STEP_TIMERS_MAX])
+            some = loaded[start : start + STEP_TIMERS_MAX]
+            self.refcounts.add_loaded(some)
+            self.spare_bytes += sum([spare_bytes(each.settings) for each in some if each.uid in queues])
             yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
@@ -245,6 +248,8 @@ class Engine:
         (self.ended if queue.has_ended else self.queues)[queue.uid] = queue
         queue.observer = self.observer
         self.queue_changes += 1
+        if not queue.has_ended:
+            self.spare_bytes += spare_bytes(queue.settings)
         self.open_books(queue)
         self.pack_dedup_ids(queue)
         if queue.outbox.waiting is not None:
@@ -587,6 +592,8 @@ class Engine:
         for uid in queue.sources:
             self.remove_dead_letter_target(queue, uid)
         del (self.ended if queue.has_ended else self.queues)[queue.uid]
+        if not queue.has_ended:
+            self.spare_bytes -= spare_bytes(queue.settings)
         self.id_timers.remove(queue)
         if queue.uid in self.with_waiting_letters:
             self._unlist_waiting_letters(queue.uid)

@@ -527,6 +527,11 @@ class QueueMachine:
         """See `Engine.reservations`."""
         return self._engine.reservations()
 
+    @property
+    def spare_bytes(self) -> int:
+        """See `Engine`."""
+        return self._engine.spare_bytes
+
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait, as far as it knows them."""
         queue = self._live_or_sealed_queue(uid) or self._engine.ended.get(uid)

@@ -88,6 +88,10 @@ class NodeView:
             for uid, size_bytes in machine.reservations().items()
         }
 
+    def spare_bytes(self) -> int:
+        """The memory that is kept free for the parts that queues build only when they need them."""
+        return sum([machine.spare_bytes for machine in self.queues.values()])
+
     async def read_entry(self, shard: int, index: int) -> Entry:
         """Like `entry`, but it awaits the disk. It also raises KeyError if the replica leaves meanwhile."""
         while shard in self.shards:

@@ -20,7 +20,7 @@ from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
-from node.broker.queues.state.consumer import UNPORTIONED_MAX
+from node.broker.queues.commands.consuming import UNPORTIONED_MAX
 from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable

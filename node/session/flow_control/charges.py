@@ -22,6 +22,7 @@ class AlarmPolicy(IntEnum):
     ELASTIC = auto()  # it waits, and does so before the alarm would begin: see `MemoryGuard.spare`
     BACKGROUND = auto()  # the same, with an account of its own, so that it takes nothing from consumers
     PACED = auto()  # it waits when the room is used up, which is a little after the alarm has begun
+    CREATION = auto()  # the same, with an account of its own, so that no busy fanout keeps it waiting
 
 
 class Charge(NamedTuple):
@@ -97,6 +98,8 @@ SAVED_LINK_MESSAGE: Final = Charge(LINK_MESSAGES.what, AlarmPolicy.ELASTIC, 2 * 
 """One byte of a large message that a blocked link saves in the metadata, as base64."""
 FANOUT: Final = Charge("message to so many queues", AlarmPolicy.PACED, 0)
 """What messages take in the queues of a costly plan: `RoutePlan.cost_bytes`."""
+FIRST_USE: Final = Charge("first use of a queue", AlarmPolicy.CREATION, 0)
+"""Its shard creates it: `costs.creation_bytes`."""
 JOB_BYTE: Final = Charge("work on a backlog", AlarmPolicy.BACKGROUND, 1)
 """One byte that a job of a leader adds to each replica."""
 SMALL_BYTES_MAX: Final = 4 << 10

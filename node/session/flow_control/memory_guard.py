@@ -199,6 +199,7 @@ class MemoryGuard:
             (each, need): _Account(is_shared=each) for each in (False, True) for need in needs
         }
         self._accounts_by_kind[True, AlarmPolicy.PACED] = _Account(is_shared=True, is_paced=True)
+        self._accounts_by_kind[True, AlarmPolicy.CREATION] = _Account(is_shared=True, is_paced=True)
         self._accounts_by_kind[True, AlarmPolicy.BACKGROUND] = _Account(is_shared=True)
         self._accounts_by_kind[True, AlarmPolicy.LASTING] = _Account(is_shared=True)
         self._accounts = list(self._accounts_by_kind.values())

@@ -160,7 +160,7 @@ class QueueMoving(NoPlanYet):
 
 
 class QueuesNotReady(QueueMoving):
-    """It has more new queues, or costs more to match, than a turn has time for. The same signal fires soon."""
+    """It has more new queues, or costs more to match, than there is time or room for. The same signal fires soon."""
 
 
 class QueueHeld(QueueMoving):
@@ -313,7 +313,7 @@ class Router:
         if self.moves.is_any_moving(queue.uid for queue in queues):
             raise QueueMoving
         for count, queue in enumerate(filterfalse(self._queue_creator.is_created, queues)):
-            if count == CREATIONS_PER_TURN_MAX:
+            if count == CREATIONS_PER_TURN_MAX or not self._queue_creator.has_room(is_first=not count):
                 self.moves.retry_soon()
                 raise QueuesNotReady
             self._queue_creator.ensure(queue)

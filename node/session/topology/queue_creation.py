@@ -2,13 +2,18 @@
 
 A declaration writes only to the metadata, so the group may not know the queue yet. Each node submits the creation
 once. If the group does not have the queue after that, the queue was deleted, and must not be created again.
+
+The charge of a declaration may be long past by then, so the creation has its own.
 """
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import OLD_QUEUE_VERSION
 from node.broker.queues import commands
+from node.broker.queues.commands.costs import creation_bytes
 from node.broker.queues.moves.commands import await_import
+from node.session.flow_control.charges import FIRST_USE
+from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.interfaces import NodeInterface
 
 REMEMBERED_QUEUES_MAX = 1 << 20
@@ -22,10 +27,11 @@ class QueueCreator:
     the move is unsettled.
     """
 
-    __slots__ = ("_node", "created")
+    __slots__ = ("_memory", "_node", "created")
 
-    def __init__(self, node: NodeInterface) -> None:
+    def __init__(self, node: NodeInterface, memory: MemoryGuard) -> None:
         self._node = node
+        self._memory = memory
         self.created: dict[int, int] = {}
 
     def is_created(self, record: QueueRecord) -> bool:
@@ -39,6 +45,14 @@ class QueueCreator:
     def _unsettled_move(self, uid: int) -> int:
         unsettled = self._node.metadata.moves.unsettled
         return unsettled[uid].id if uid in unsettled else 0
+
+    def has_room(self, *, is_first: bool) -> bool:
+        """Whether a message may have another of its queues created now.
+
+        When no measurement can help, publishers are blocked. What still comes gets one queue in each attempt.
+        """
+        memory = self._memory
+        return memory.has_room(FIRST_USE) or (is_first and memory.is_exhausted(FIRST_USE, is_urgent=True))
 
     def ensure(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
@@ -57,6 +71,8 @@ class QueueCreator:
 
     def create(self, record: QueueRecord, *, is_deferred: bool = False) -> None:
         """Create the queue in its group. If the group has it already, this counts as use of the queue (x-expires)."""
+        if not self.is_created(record):
+            self._memory.spend(FIRST_USE.plus(creation_bytes(record.settings)))
         self.created[record.uid] = self._unsettled_move(record.uid)
         submit = self._node.submit_held if is_deferred else self._node.submit
         submit(record.group, create_command(self._node.metadata, record))

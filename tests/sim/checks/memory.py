@@ -15,6 +15,7 @@ from types import CodeType, FrameType, FunctionType, ModuleType, TracebackType
 from typing import Any
 
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
+from node.broker.queues.commands.costs import spare_bytes
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state.queue import Queue
@@ -60,6 +61,11 @@ def check_memory(core: NodeCore) -> int:
         real_bytes, counted_bytes = real_bytes + real, counted_bytes + counted
     whole = Survey(core, core.frontend.sessions()).finish().by_holder.total()
     _require(core, "the other state", scale.weigh([core]), whole - counted_bytes, SLACK_BYTES)
+    for machine in core.queues.values():
+        needed = sum([spare_bytes(queue.settings) for queue in machine._engine.queues.values()])
+        if machine.spare_bytes != needed:
+            text = f"a shard on n{core.node_id} keeps {machine.spare_bytes} bytes free, and its queues need {needed}"
+            raise Violation("uncounted memory", text)
     return len(scale.seen)
 
 

@@ -55,6 +55,7 @@ class Gauge:
         alarm = self._alarm
         self._used_bytes, alarm.limit_bytes = used_bytes, limit_bytes
         alarm.promised_bytes = sum(self._view.reservations().values())
+        alarm.spare_bytes = self._view.spare_bytes()
         self.shortage = alarm.poll()
         self.core.memory_reports.report(alarm.free_bytes, alarm.reserve_bytes, alarm.input_bytes)
         set_shortage(self.core, Health.LOW_ON_MEMORY, is_low=self.shortage is not None)

@@ -61,7 +61,7 @@ def test_gateway_creates_a_queue_once_while_its_move_is_unsettled(monkeypatch: p
     _, target = begin(cluster)
     core = cluster.cores[max(cluster.gateways(target))]
     until(cluster, lambda: core.metadata.moves.unsettled and record_of(cluster).group == target)
-    creator = QueueCreator(core)
+    creator = QueueCreator(core, core.frontend.context.memory)
     assert not creator.is_created(record_of(cluster))
     creator.ensure(record_of(cluster))
     assert creator.is_created(record_of(cluster))

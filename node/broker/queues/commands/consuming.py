@@ -27,6 +27,8 @@ REQUEUE_STRUCT = struct.Struct(">QBI")
 _REQUEUE_DUE_TIME = struct.Struct(">q")  # may follow the ranges of a REQUEUE
 _PREFETCH_MAX = 0xFFFFFFFF
 
+UNPORTIONED_MAX = 4_096
+"""More deliveries than these leave their consumers in portions, between which the work can pause."""
 ALL_IDS = 1 << 62
 """A delivery id that no consumer reaches."""
 UNLIMITED_WINDOW = 1 << 62

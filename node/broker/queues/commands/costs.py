@@ -39,6 +39,12 @@ _UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
 _LANE_BYTES = 1536
 """A run may be the first of its priority. Most of this comes with the next checkpoint."""
+_QUEUE_BYTES = 3584
+_STREAM_BYTES = 2 << 10
+_SPARE_BYTES = 1792
+_HISTORY_BYTES = 1 << 10
+_WAITING_LETTERS_BYTES = 6 << 10
+"""The first dead letter that must wait, with the leader's job that watches for its route."""
 _FAIR_STATE_BYTES = 7 << 10
 _KEYED_STATE_BYTES = 4 << 10
 _UNIQUE_STATE_BYTES = 1 << 10
@@ -68,6 +74,21 @@ def state_bytes(settings: Settings) -> int:
     if settings.is_fair:
         return _FAIR_STATE_BYTES + unique_bytes
     return (_KEYED_STATE_BYTES if settings.has_keys_or_throttles else 0) + unique_bytes
+
+
+def spare_bytes(settings: Settings) -> int:
+    """What each replica keeps free for a queue: the most that one event makes it build beyond what is charged.
+
+    A queue builds a part only when it needs it. One message, timer or lost node may have all queues do so at once.
+    """
+    has_history = settings.is_stream or settings.retention_ms > 0
+    letters_bytes = _WAITING_LETTERS_BYTES if settings.dead_letters and settings.keeps_dead_letters else 0
+    return _SPARE_BYTES + state_bytes(settings) // 3 + _HISTORY_BYTES * has_history + letters_bytes
+
+
+def creation_bytes(settings: Settings) -> int:
+    """What a queue takes once its shard has it, with its `spare_bytes`."""
+    return _QUEUE_BYTES + state_bytes(settings) + _STREAM_BYTES * settings.is_stream + spare_bytes(settings)
 
 
 def splits_runs(settings: Settings) -> bool:

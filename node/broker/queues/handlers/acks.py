@@ -11,6 +11,7 @@ from node.broker.queues.commands.consuming import (
     NACKED,
     RELEASED,
     RETURN_KINDS,
+    UNPORTIONED_MAX,
     UNSENT,
     decode_requeue,
     decode_settle,
@@ -21,7 +22,7 @@ from node.broker.queues.fanout import loops
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.consumer import UNPORTIONED_MAX, Consumer, ConsumerKey
+from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 

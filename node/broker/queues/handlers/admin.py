@@ -15,6 +15,7 @@ from node.broker.queues.commands.admin import (
     decode_pause,
     decode_purge,
 )
+from node.broker.queues.commands.costs import spare_bytes
 from node.broker.queues.commands.forgetting import ForgetProgress, RememberedState, decode_forget
 from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_u64_pair
 from node.broker.queues.engine import Engine
@@ -104,6 +105,7 @@ def _change_arguments(
     reconfigure.change(
         queue, revision, queue.config.with_arguments(arguments, engine.version), meta, engine.version
     )
+    engine.spare_bytes += spare_bytes(queue.settings) - spare_bytes(before)
     if queue.settings.delivery_limit >= 0:
         while queue.enforce_delivery_limit(meta.ts):
             yield

@@ -23,9 +23,7 @@ HELD_SHIFT = 10
 """The deliveries of a consumer are kept and saved in chunks of 2 ** HELD_SHIFT delivery ids. So to settle one of a
 million deliveries changes one chunk only."""
 PORTION_RUNS = 1 << HELD_SHIFT
-UNPORTIONED_MAX = 4 * PORTION_RUNS
-"""More deliveries than these leave their consumers in portions, between which the work can pause. Each portion is
-sorted by itself, so both numbers are part of `Behaviour.RELEASE_1_3`."""
+"""See `UNPORTIONED_MAX`. Each portion is sorted by itself, so both numbers are part of `Behaviour.RELEASE_1_3`."""
 
 _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN_TRAITS)
 _run_of: Callable[[HeldRun], Run] = itemgetter(1)

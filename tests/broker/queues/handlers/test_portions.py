@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 
 from node.broker.queues import commands
+from node.broker.queues.commands.consuming import UNPORTIONED_MAX
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import packed
-from node.broker.queues.state.consumer import PORTION_RUNS, UNPORTIONED_MAX
+from node.broker.queues.state.consumer import PORTION_RUNS
 from node.broker.queues.state.runs import COUNT, FAILURES, FIRST, RETURNS, Run
 from tests.broker.queues.driver import enqueue_with
 from tests.multiplying import work_scenes as scenes
