@@ -13,7 +13,7 @@ from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import UNPORTIONED_MAX, range_pairs
-from node.broker.queues.commands.costs import FREE_LANES_MAX, spare_bytes
+from node.broker.queues.commands.costs import FREE_LANES_MAX, spare_bytes, spare_bytes_of_all
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
 from node.broker.queues.kind import Ranges
 from node.broker.queues.removal import total_count
@@ -141,17 +141,18 @@ class Engine:
         for start in range(0, len(loaded), STEP_TIMERS_MAX):
             some = loaded[start : start + STEP_TIMERS_MAX]
             self.refcounts.add_loaded(some)
-            self.spare_bytes += sum([spare_bytes(each.settings) for each in some if each.uid in queues])
+            self.spare_bytes += spare_bytes_of_all([each.settings for each in some if each.uid in queues])
             yield
         self.unfinished = {uid: None for uid, queue in queues.items() if queue.kind.is_unfinished(queue)}
         self.to_merge = {uid: None for uid, queue in queues.items() if queue.kind.is_merge_due}
         self.with_many_names = {uid: None for uid, queue in queues.items() if queue.kind.has_many_names}
+        with_outbox = [each for each in loaded if each.outbox.run_count or each.outbox.waiting is not None]
         self.with_dead_letters = {
-            uid: None for uid, queue in stored.items() if queue.outbox.run_count and not queue.is_sealed
+            queue.uid: None for queue in with_outbox if queue.outbox.run_count and not queue.is_sealed
         }
         self.with_waiting_letters: dict[int, list[int]] = {}
         self.awaited_targets: dict[tuple[int, int], None] = {}
-        for queue in stored.values():
+        for queue in with_outbox:
             if queue.outbox.waiting is not None and not queue.is_sealed:
                 self.index_waiting_letters(queue)
                 yield

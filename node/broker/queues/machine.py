@@ -313,17 +313,13 @@ class QueueMachine:
             ValueError: a row is of another version, or not of a queue machine.
         """
         stored: list[StoredRows] = [[] for _ in PARTS]
-        by_prefix = {
-            byte: (part, own)
-            for part, own in zip(self._parts, stored, strict=True)
-            for byte in part.KEY_PREFIXES
-        }
+        by_prefix: dict[int, Callable[[tuple[bytes, bytes]], None]] = {}
+        for part, own in zip(self._parts, stored, strict=True):
+            by_prefix |= dict.fromkeys(part.KEY_PREFIXES, part.row_collector(own))
         for row in rows:
             if not row[0] or row[0][0] not in by_prefix:
                 raise ValueError(f"row {row[0]!r} is not of a queue machine")
-            part, own = by_prefix[row[0][0]]
-            if not part.load_early(*row):
-                own.append(row)
+            by_prefix[row[0][0]](row)
             yield
         for part, own in zip(self._parts, stored, strict=True):
             yield from part.restore(self.version, own) or ()

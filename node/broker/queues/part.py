@@ -63,12 +63,12 @@ class ShardPart(SelfSizing):
         """See `StateMachine.take_early_rows`."""
         return []
 
-    def load_early(self, _key: bytes, _value: bytes) -> bool:
-        """Decode a row for the next `restore` as soon as it is read, if it needs no other. False: it must wait.
+    def row_collector(self, stored: StoredRows) -> Callable[[tuple[bytes, bytes]], None]:
+        """What takes each row for the next `restore` as it is read. It puts those that must wait into `stored`.
 
-        Many rows that wait leave gaps in the heap, which the process keeps.
+        Many rows that wait leave gaps in the heap, which the process keeps. So a part may decode them at once.
         """
-        return False
+        return stored.append
 
     def restore(self, version: int, rows: StoredRows) -> Steps[None] | None:
         """Replace the state by that of `rows`, which are in no order. It may empty the list. Raises ValueError."""

@@ -9,6 +9,7 @@ Its cost in memory depends on the settings of the queues, and is charged before 
 
 from collections.abc import Iterable, Iterator, Sequence
 from enum import IntEnum, auto
+from itertools import groupby
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind
@@ -84,6 +85,12 @@ def spare_bytes(settings: Settings) -> int:
     has_history = settings.is_stream or settings.retention_ms > 0
     letters_bytes = _WAITING_LETTERS_BYTES if settings.dead_letters and settings.keeps_dead_letters else 0
     return _SPARE_BYTES + state_bytes(settings) // 3 + _HISTORY_BYTES * has_history + letters_bytes
+
+
+def spare_bytes_of_all(settings: Iterable[Settings]) -> int:
+    """The sum of `spare_bytes`. Equal arguments share their settings, so neighbours are counted together."""
+    groups = [list(same) for _, same in groupby(settings, key=id)]
+    return sum([spare_bytes(same[0]) * len(same) for same in groups])
 
 
 def creation_bytes(settings: Settings) -> int:

@@ -66,8 +66,14 @@ class MqttPart(ShardPart):
     def take_early_rows(self, _version: int) -> list[Row]:
         return rows.take_early_rows(self.state)
 
-    def load_early(self, key: bytes, value: bytes) -> bool:
-        return rows.load_retained(self._loaded_retained, key, value)
+    def row_collector(self, stored: StoredRows) -> Callable[[tuple[bytes, bytes]], None]:
+        retained = self._loaded_retained = RetainedStore()
+
+        def collect(row: tuple[bytes, bytes]) -> None:
+            if not rows.load_retained(retained, *row):
+                stored.append(row)
+
+        return collect
 
     def restore(self, _version: int, stored: StoredRows) -> Steps[None]:
         self.state = MqttState(self._engine)
