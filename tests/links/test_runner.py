@@ -26,7 +26,7 @@ class Scene(Network):
         self.a, self.b = self.broker("a"), self.broker("b")
         self.b.is_down = True
         monkeypatch.setattr(links, "NetworkDialer", lambda *_: self.a)
-        self.listener = SimpleNamespace(check_lease=lambda _read_s: None, pacer=None)
+        self.listener = SimpleNamespace(check_lease=lambda _read_s: None, pacer=None, buffers=None)
         self.runner = links.LinkRunner(Config(), self.a.core, self.listener, lambda: None)
         self.runner.start()
         self.tickers += [self.runner]

@@ -77,6 +77,8 @@ LOGGERS = {
         "node.runtime.otlp.exporter",
         "node.runtime.otlp.settings",
         "node.runtime.out_of_memory",
+        "node.runtime.resource_alarms",
+        "node.runtime.start_swap",
         "node.runtime.rabbitmq_compat.image",
         "node.runtime.rabbitmq_compat.live_plugins",
         "node.runtime.startup",
