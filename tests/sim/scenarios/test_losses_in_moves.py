@@ -8,7 +8,7 @@ from node.control.queue_moves.transfers import Activity, Transfer
 from node.session.topology.queue_creation import QueueCreator
 from tests.amqp_client import Received
 from tests.management.api.simulated import SimulatedApi
-from tests.node.parts import host_of, known_leader
+from tests.node.parts import host_of, known_leader, memory_guard_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import lose
 from tests.sim.recovery import await_service, carry_out, plan_at, shown_at
@@ -61,7 +61,7 @@ def test_gateway_creates_a_queue_once_while_its_move_is_unsettled(monkeypatch: p
     _, target = begin(cluster)
     core = cluster.cores[max(cluster.gateways(target))]
     until(cluster, lambda: core.metadata.moves.unsettled and record_of(cluster).group == target)
-    creator = QueueCreator(core, core.frontend.context.memory)
+    creator = QueueCreator(core, memory_guard_of(core))
     assert not creator.is_created(record_of(cluster))
     creator.ensure(record_of(cluster))
     assert creator.is_created(record_of(cluster))

@@ -1,0 +1,148 @@
+"""What users do with very many queues, or with one very long one, as events that a `MeteredNode` measures."""
+
+import random
+from typing import Any
+
+from cluster.types import METADATA_GROUP
+from node.broker.metadata import changes
+from node.message.properties import BasicProperties
+from node.protocols.amqp091.wire import methods as m
+from tests.multiplying.metered_node import MeteredNode
+from tests.node.single_node import SHARD
+from tests.session.client import Client, content
+
+Arguments = dict[str, Any]
+FANOUT = "amq.fanout"
+MINUTE_MS = 60_000
+DAY_MS = 86_400_000
+READ_ITEMS = 10
+"""The requests or messages in one read of a socket. The shell bounds the reads of a turn, so here each has its own."""
+QUEUES_PER_POLICY = 20
+WAITED_TICKS_MAX = 2_000
+
+
+def first_use(node: MeteredNode, count: int, arguments: Arguments) -> None:
+    publisher = node.client()
+    _declare(publisher, count, arguments)
+    with node.measuring(), node.event("the first use"):
+        publisher.write(_message(1))
+
+
+def life_of_many_queues(node: MeteredNode, count: int, arguments: Arguments) -> None:
+    """The last leap of time passes every timer that a setting or a message has set."""
+    publisher, consumer = node.client(), node.client()
+    names = _declare(publisher, count, arguments)
+    with node.measuring():
+        with node.event("the creation in the background"):
+            _wait_for_shard(node, names)
+        with node.event("the first message"):
+            publisher.write(_message(1))
+        with node.event("a delayed message"):
+            publisher.write(_message(2, {"x-delay": MINUTE_MS}))
+        with node.event("the end of the delay"):
+            node.leap(MINUTE_MS)
+        with node.event("the consumers"):
+            start = {"x-stream-offset": "first"} if arguments.get("x-queue-type") == "stream" else {}
+            consumer.send(1, m.BasicQos(prefetch_count=1))
+            for at in range(0, count, READ_ITEMS):
+                consumer.send(
+                    1, *[m.BasicConsume(queue=each, arguments=start) for each in names[at : at + READ_ITEMS]]
+                )
+        with node.event("a nack of all"):
+            consumer.send(1, m.BasicNack(0, multiple=True, requeue=True))
+        with node.event("an ack of all"):
+            consumer.send(1, m.BasicAck(0, multiple=True))
+        with node.event("another message"):
+            publisher.write(_message(3))
+        with node.event("a reject of all"):
+            consumer.send(1, m.BasicNack(0, multiple=True, requeue=False))
+        with node.event("the end of the connection"):
+            node.here.disconnect(consumer.conn)
+        with node.event("a last message"):
+            publisher.write(_message(4))
+        with node.event("all timers"):
+            node.leap(DAY_MS)
+
+
+def policy_on_many_queues(node: MeteredNode, count: int, definition: Arguments) -> None:
+    """The change goes to the metadata alone, so the reconciler takes it to the queues."""
+    publisher = node.client()
+    names = _declare(publisher, count, {})
+    publisher.write(_message(1))
+    node.rest()
+    with node.measuring(), node.event("the policy"):
+        _set_policy(node, "all", "^queue", definition)
+        _wait_for_shard(node, names)
+
+
+def many_policies(node: MeteredNode, count: int) -> None:
+    publisher = node.client()
+    _declare(publisher, count, {})
+    for number in range(count // QUEUES_PER_POLICY):
+        _set_policy(node, f"tenant-{number}", f"^queue-{number}\\.", {"max-length": 1_000})
+    publisher.write(_message(1))
+    node.rest()
+    with node.measuring(), node.event("a policy for no queue, and a message"):
+        _set_policy(node, "other", "^nothing$", {"max-length": 5})
+        publisher.write(_message(2))
+
+
+def many_hashes(node: MeteredNode, count: int) -> None:
+    """Each pattern has its own path, and a key can be at nearly any word of it."""
+    publisher, draw = node.client(), random.Random(1)
+    [name] = _declare(publisher, 1, {})
+    for _ in range(count // QUEUES_PER_POLICY):
+        pattern = ".".join([f"#.{draw.choice('ab*')}" for _ in range(60)])
+        publisher.send(1, m.QueueBind(queue=name, exchange="amq.topic", routing_key=pattern))
+    with node.measuring(), node.event("a message with a long key"):
+        publisher.write(content(1, ".".join(draw.choices("ab", k=120)), b"m", exchange="amq.topic"))
+
+
+def life_of_a_long_queue(node: MeteredNode, count: int, arguments: Arguments) -> None:
+    publisher, consumer = node.client(), node.client()
+    [name] = _declare(publisher, 1, arguments)
+    for start in range(0, count, READ_ITEMS):
+        publisher.write(b"".join(map(_message, range(start, start + READ_ITEMS))))
+    with node.measuring():
+        with node.event("a consumer without a prefetch"):
+            consumer.send(1, m.BasicConsume(queue=name))
+        with node.event("a nack of all"):
+            consumer.send(1, m.BasicNack(0, multiple=True, requeue=True))
+        with node.event("the end of the connection"):
+            node.here.disconnect(consumer.conn)
+        with node.event("all timers"):
+            node.leap(DAY_MS)
+
+
+def _declare(client: Client, count: int, arguments: Arguments) -> list[str]:
+    names = [f"queue-{number // QUEUES_PER_POLICY}.{number}" for number in range(count)]
+    for name in names:
+        declare = m.QueueDeclare(queue=name, durable=True, arguments=arguments)
+        client.send(1, declare, m.QueueBind(queue=name, exchange=FANOUT))
+    return names
+
+
+def _set_policy(node: MeteredNode, name: str, pattern: str, definition: Arguments) -> None:
+    node.core.submit(METADATA_GROUP, changes.set_policy(0, "/", name, pattern=pattern, definition=definition))
+    node.here.turn()
+
+
+def _wait_for_shard(node: MeteredNode, names: list[str]) -> None:
+    """Until it has these queues, with the arguments that the metadata gives them."""
+    for name in names:
+        for _ in range(WAITED_TICKS_MAX):
+            record = node.core.metadata.topology.queue("/", name)
+            current = node.core.queues[SHARD].arguments_of(record.uid)
+            if current is not None and current[0] == record.effective_arguments:
+                break
+            node.here.wait(1)
+        else:
+            raise AssertionError(f"the shard does not follow the metadata for {name}")
+
+
+def _message(number: int, headers: Arguments | None = None) -> bytes:
+    """It has whatever a setting may keep something for. Its time to live keeps it apart from its neighbours."""
+    ids = {"x-dedup-id": str(number), "x-deduplication-header": str(number)}
+    expiration = str(DAY_MS // 2 + number % 2)
+    properties = BasicProperties(headers=ids | (headers or {}), priority=number % 10, expiration=expiration)
+    return content(1, f"key-{number}", b"m", exchange=FANOUT, properties=properties)
