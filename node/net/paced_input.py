@@ -130,8 +130,15 @@ class PacedInput(asyncio.Protocol):
     def _buffer_input(self, data: bytes) -> None:
         self._buffered += data
         self._pacing.kept_bytes += len(data)
-        if len(self._buffered) > BUFFERED_BYTES_MAX or self._pacing.kept_bytes > ALL_BUFFERED_BYTES_MAX:
+        if len(self._buffered) > self._buffered_bytes_max or self._pacing.kept_bytes > ALL_BUFFERED_BYTES_MAX:
             self.flush()
+
+    @property
+    def _buffered_bytes_max(self) -> int:
+        """What is kept will be published even during an alarm. So a node whose sockets may not grow keeps less."""
+        if self._waiting_since_s:
+            return BUFFERED_BYTES_MAX
+        return min(BUFFERED_BYTES_MAX, self.buffers.receiving.size_bytes // 2)
 
     def _take_buffered(self) -> bytes:
         data, self._buffered, self._waiting_since_s = self._buffered, b"", 0.0

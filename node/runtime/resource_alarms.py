@@ -18,6 +18,7 @@ from node.management.memory_holders import MemoryHolders
 from node.management.view.node import NodeView
 from node.net.buffers.budget import SocketBudget
 from node.runtime.out_of_memory import OomRecovery
+from node.session.flow_control.memory_guard import Room
 from node.storage.environment import Environment
 from node.storage.errors import SuspectStore
 from node.storage.log_store import LmdbStore
@@ -135,7 +136,8 @@ class ResourceAlarms:
 
     def _poll_sockets(self) -> None:
         alarm = self._memory_alarm
-        self._sockets.follow_memory_limit(alarm.limit_bytes)
+        room = Room(alarm.free_bytes, alarm.reserve_bytes)
+        self._sockets.follow_memory(alarm.limit_bytes, room_bytes=room.budget_bytes)
         self._sockets.poll(alarm.socket_bytes)
         if alarm.excess_socket_bytes and (count := self._sockets.shed(alarm.excess_socket_bytes)):
             logger.warning(SHED_TEXT, count, alarm.socket_bytes >> 20)

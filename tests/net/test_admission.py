@@ -11,6 +11,7 @@ import pytest
 from node.auth.failed_logins import RejectionLog
 from node.connection.lifecycle import OPEN
 from node.net import admission, paced_input, unfinished_handshakes
+from node.net.buffers import kernel
 from node.net.layer import Layer
 from node.net.websocket.transport import WebSocketTransport
 from node.protocols.mqtt.connection.connection import Connection as MqttConnection
@@ -136,6 +137,20 @@ def test_handshake_is_bare_up_to_its_last_byte(kind: type, handshake: bytes, mor
     reader, data = kind.__new__(kind), handshake + more
     for size in range(1, len(data) + 1):
         assert reader.is_bare_handshake(data[:size]) == (size <= len(handshake))
+
+
+@pytest.mark.parametrize(("room_bytes", "is_served"), [(0, True), (1 << 30, False)])
+def test_node_without_room_keeps_little_input_from_back_pressure(room_bytes: int, is_served: bool) -> None:
+    async def scenario() -> None:
+        async with serving() as crowd:
+            kernel.begin_small(crowd.socket)
+            crowd.pacing.buffers.follow_memory(1 << 30, room_bytes=room_bytes)
+            await crowd.arrive(b"a")
+            crowd.pacing.pacer.left_s, crowd.pacing.pacer.is_catching_up = 0, True
+            await crowd.send(bytes(9 << 10))
+            assert (crowd.frontend.received != b"a") == is_served
+
+    run(scenario())
 
 
 def test_input_waits_in_order_and_within_its_bound(monkeypatch: pytest.MonkeyPatch) -> None:

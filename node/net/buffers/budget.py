@@ -79,10 +79,12 @@ class SocketBudget:
         self._unmeasured: deque[BudgetedSocket] = deque()  # in this round
         self._full: dict[int, Callable[[], None]] = {}  # by file descriptor, whom to tell of room
         self._epoll: select.epoll | None = None  # while any are full
-        self.follow_memory_limit(memory_bytes)
+        self.follow_memory(memory_bytes, room_bytes=memory_bytes)
 
-    def follow_memory_limit(self, size_bytes: int) -> None:
-        self.receiving.bytes_max = self.sending.bytes_max = size_bytes // POOL_DIVISOR
+    def follow_memory(self, limit_bytes: int, *, room_bytes: int) -> None:
+        """Input gets no more than the node's room for it. Output keeps its pool, because deliveries free memory."""
+        self.sending.bytes_max = limit_bytes // POOL_DIVISOR
+        self.receiving.bytes_max = min(self.sending.bytes_max, room_bytes)
 
     def add(self, transport: asyncio.BaseTransport, end: Callable[[str], None]) -> BudgetedSocket:
         """Call this in `connection_made`."""

@@ -56,7 +56,7 @@ class Site(Server):
 async def connected(count: int, pool_bytes: int = POOL_BYTES) -> AsyncIterator[Site]:
     site = Site(connections_max=count)
     site.socket.close()
-    site.listener.buffers.follow_memory_limit(pool_bytes * POOL_DIVISOR)
+    site.listener.buffers.follow_memory(pool_bytes * POOL_DIVISOR, room_bytes=pool_bytes)
     (listening,) = listen(Address("127.0.0.1", 0), "amqp")
     await site.start([listening])
     with contextlib.ExitStack() as stack:
@@ -84,6 +84,24 @@ def test_publishers_that_were_busy_and_are_blocked_stay_within_the_pool(piece_by
             assert 0 < sum(each.received for each in site.held()) < POOL_BYTES + 20 * 2 * BASE_BYTES
             site.listener.execute([ResumeReading(conn) for conn in conns])
             await until(lambda: len(site.frontend.received) == sent_bytes)
+
+    run(scenario(), loop)
+
+
+@pytest.mark.parametrize("room_bytes", [0, POOL_BYTES])
+def test_input_grows_only_into_the_room_of_the_node(room_bytes: int, loop: str) -> None:
+    """Publishers that begin on a full node are read once before they are blocked."""
+
+    async def scenario() -> None:
+        async with connected(20) as site:
+            site.listener.buffers.follow_memory(POOL_BYTES * POOL_DIVISOR, room_bytes=room_bytes)
+            sent_bytes = sum(site.fill(each, bytes(64 << 10)) for each in site.clients)
+            await until(lambda: len(site.frontend.received) == sent_bytes)
+            site.listener.execute([PauseReading(conn) for conn in range(1, 21)])
+            for client in site.clients:
+                site.fill(client, bytes(4 << 10))
+            has_grown = max(each.received for each in site.held()) > 2 * BASE_BYTES
+            assert has_grown == bool(room_bytes)
 
     run(scenario(), loop)
 
