@@ -26,6 +26,7 @@ pytestmark = pytest.mark.usefixtures("costly_topic")
 def test_burst_is_cut_to_the_room_and_others_go_on(broker: Broker) -> None:
     publisher, other = broker.client(), broker.client()
     add_queue(broker, "own", "u", {})
+    broker.wait(3_000)  # the shard creates the queues, which needs room of its own
     leave_room(broker, 1_000)
     assert publisher.publish(count=21) is WAITING
     piece = 1 if broker.dialect.protocol == "toy" else 2  # the toy submits each message by itself
