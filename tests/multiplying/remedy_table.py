@@ -300,7 +300,7 @@ def _stop_reading(site: Site) -> None:
 
 
 def _fill_socket(site: Site) -> None:
-    """The clients of a site have no sockets. integration/cgroups/test_socket_budget.py has the whole story."""
+    """The clients of a site have no sockets."""
     with socket.create_server(("127.0.0.1", 0)) as listening:
         site.sockets += [socket.create_connection(listening.getsockname()), listening.accept()[0]]
     site.sockets[0].send(bytes(1 << 20), socket.MSG_DONTWAIT)
