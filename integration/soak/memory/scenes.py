@@ -76,7 +76,8 @@ class Scene:
             await self._recover({"delete other files": delete_other_file, **_remedies_for(crowd, store)})
         finally:
             await delete_other_file()
-        await self._surge(crowd, store)
+        await _surge(crowd)
+        await self._recover(_remedies_for(crowd, store))
         await self._finish(crowd, store)
 
     async def memory_alarm(self) -> None:
@@ -87,8 +88,9 @@ class Scene:
         self._stage.note(f"{len(queues.names):,} large queues were asked for")
         crowd.start(BATCH)
         await asyncio.sleep(PUSH_S)
-        await self._recover({"delete unused queues": queues.delete, **_remedies_for(crowd, store)})
-        await self._surge(crowd, store, {"delete unused queues": queues.delete})
+        remedies = {"delete unused queues": queues.delete, **_remedies_for(crowd, store)}
+        # The alarm ends with the first deletions. Beside the crowd, the others would take a guest hours.
+        await asyncio.gather(self._recover(remedies), _surge(crowd))
         await self._finish(crowd, store)
         await queues.delete()
 
@@ -205,11 +207,6 @@ class Scene:
                 stuck = [flow.topic for flow, count in before if flow.confirmed == count]
                 raise Failure(f"these flows get no confirms, although the alarms end: {stuck}")
 
-    async def _surge(self, crowd: Crowd, store: Store, remedies: Remedies | None = None) -> None:
-        """The end of an alarm frees all publishers at once, and they send what they have held back."""
-        await until(lambda: not crowd.connected or crowd.confirmed_bytes > PUSH_BYTES_MAX, SURGE_S)
-        await self._recover({**(remedies or {}), **_remedies_for(crowd, store)})
-
     async def _finish(self, crowd: Crowd, store: Store) -> None:
         await crowd.stop()
         self._stage.note(f"{crowd.confirmed_bytes // MIB} MiB were confirmed, and are read now")
@@ -222,6 +219,12 @@ class Scene:
             if self._stage.elapsed_s > end_s:
                 raise Failure("a node is still healing")
             await asyncio.sleep(1)
+
+
+async def _surge(crowd: Crowd) -> None:
+    """The end of an alarm frees all publishers at once. They send what they have held back, and then they leave."""
+    await until(lambda: not crowd.connected or crowd.confirmed_bytes > PUSH_BYTES_MAX, SURGE_S)
+    await crowd.stop()
 
 
 def _remedies_for(crowd: Crowd, store: Store) -> Remedies:
