@@ -9,7 +9,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends python3 ca-certificates \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/log/apt /var/log/dpkg.log \
-        /usr/share/doc/* /usr/share/man/* \
+        /usr/share/doc/* /usr/share/man/* /usr/lib/python3*/pydoc_data \
     && groupadd --system --gid 5672 warren \
     && useradd --system --uid 5672 --gid warren --home-dir /data --shell /usr/sbin/nologin warren \
     && groupadd --system --gid 999 rabbitmq \
