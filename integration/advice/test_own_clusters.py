@@ -134,6 +134,7 @@ def test_disk_alarm_frees_only_what_it_names(operator: Operator) -> None:
     node.stop()
     node.file.write_text(node.file.read_text().replace('"1MiB"', '"130MiB"'))
     cluster.restart(node)
+    operator.await_alarm("disk", having="retain")  # the advice grows as the node replays its log
     operator.follow(operator.await_alarm("disk", having="delayed"), "{}")
     operator.await_end("disk")
 
