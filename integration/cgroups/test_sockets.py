@@ -30,9 +30,11 @@ def test_node_outlives_publishers_that_send_on_during_a_disk_alarm(tmp_path: Pat
         node.start()
         cluster.wait_ready(timeout_s=PATIENCE_S)
         assert wait_for(lambda: "alarm disk" in node.log(), PATIENCE_S)
-        publishers = [stack.enter_context(Raw(node, PATIENCE_S)) for _ in range(PUBLISHERS)]
-        with ThreadPoolExecutor(50) as threads:
-            list(threads.map(Raw.open, publishers))
+        # Each logs in as soon as it has connected, because the node closes a socket that waits long with that.
+        with ThreadPoolExecutor(10) as threads:
+            publishers = list(
+                threads.map(lambda _: stack.enter_context(Raw(node, PATIENCE_S)).open(), range(PUBLISHERS))
+            )
 
         for publisher in publishers:
             publisher.socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, len(MESSAGES))
