@@ -46,6 +46,8 @@ CHURN = {"minutes": 140, "rate": 1, "pace": 20}
 MEMORY = {"minutes": 60, "to": Path("bench/results/soak-memory")}
 OVERTIME_S_MAX = 3600
 """A guest is ended if the last scene of --memory takes so much longer."""
+GUEST_MAPPINGS_MIN = 1 << 18
+"""Twice the pages of a node's limit."""
 NAMES_PACE_SHARE = 0.05
 """Of the pace, for each scenario of `name_churn`."""
 CROWD_S = 7
@@ -263,6 +265,11 @@ def _soak_memory(options: argparse.Namespace) -> int:
     seconds = 60 * options.minutes
     if has_cgroup_v2():
         return run_memory_soak(Plan(options.seed, seconds, options.scenes), options.to)
+    if int(Path("/proc/sys/vm/max_map_count").read_text()) < GUEST_MAPPINGS_MIN:
+        sys.exit(
+            "a guest would kill its nodes, because each of their pages may need a mapping of this machine: "
+            f"run `sysctl -w vm.max_map_count={GUEST_MAPPINGS_MIN}` first"
+        )
     print(f"commit {machine.describe()['commit']}, in a guest; the results are in {options.to}", flush=True)
     command = [sys.executable, "-m", "integration.soak", *sys.argv[1:]]
     return run_in_guest(command, timeout_s=seconds + OVERTIME_S_MAX, writable=[options.to])
