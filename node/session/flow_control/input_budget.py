@@ -187,11 +187,12 @@ class InputBudget:
         sending = [session for session in holders if session not in self.waiting.owners]
         if holders and not sending and len(holders) == len(large):
             return [max(holders, key=lambda session: session.partial_bytes)]
-        return [
-            s
-            for s in sending
-            if s.received_bytes < max(BYTES_PER_CHECK_MIN, s.partial_bytes // CHECKS_PER_MESSAGE_MAX)
-        ]
+        return [session for session in sending if self._is_too_slow(session)]
+
+    def _is_too_slow(self, session: ClientConnection) -> bool:
+        """If its input waits in the socket, the node is the slow one: each turn reads at most one small buffer."""
+        needed_bytes = max(BYTES_PER_CHECK_MIN, session.partial_bytes // CHECKS_PER_MESSAGE_MAX)
+        return session.received_bytes < needed_bytes and not self._timers.has_unread(session.conn)
 
     def _fits(self, session: ClientConnection, size_bytes: int, room_bytes: int) -> bool:
         """The part for small holders is not for it, but what they hold of that is not in its way."""

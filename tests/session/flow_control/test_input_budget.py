@@ -8,6 +8,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from node.session.flow_control.unread_deliveries import SocketBacklog
 from tests.node.parts import input_budget_of, memory_guard_of
 from tests.session.access.brokers import limited
 from tests.session.client import Client
@@ -142,6 +143,19 @@ def test_client_that_goes_on_is_not_refused() -> None:
         slow.write(_frame(3, 1, bytes(FRAME)))
         broker.tick(1000)
     assert (other.paused, _closes(slow)) == (True, [])
+
+
+def test_client_whose_input_waits_for_a_busy_node_is_not_refused() -> None:
+    broker = Loopback(budget_bytes_max=ROOM)
+    unread, other = ready(broker), ready(broker)
+    broker.frontend.watch_sockets(lambda _: SocketBacklog(), has_unread=lambda _: True)
+    _begin(unread)
+    _begin(other)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2000)
+    assert _closes(unread) == []
+    _finish(unread)
+    _finish(other)
+    assert ready_count(watched(broker)) == 2
 
 
 def test_half_a_message_may_rest_when_nobody_waits() -> None:
