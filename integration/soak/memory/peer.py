@@ -70,7 +70,7 @@ class Peer(asyncio.Protocol):
             raise ConnectionError("the connection has ended")
 
     def flush(self) -> None:
-        if not self.is_closed and (data := self.driver.data_to_send()):
+        if not (self.is_closed or self._transport.is_closing()) and (data := self.driver.data_to_send()):
             self._transport.write(data)
 
     def stall(self) -> None:
