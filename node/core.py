@@ -116,6 +116,7 @@ class NodeCore:
         self._held_answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._seen_metadata_changes: object = None  # `MetadataMachine.change_count`, as the loops know it
         self.frontend = Frontend(sessions, self)
+        self.host.groups[METADATA_GROUP].evict_caches = self.frontend.context.router.evict_all
         self._request_batcher = self.frontend.context.batcher
         self._faults = self.frontend.context.faults
         self._shared_runs = self.frontend.context.shared_runs

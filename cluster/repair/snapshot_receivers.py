@@ -9,8 +9,11 @@ leaves the old replica or the new one. Complete snapshots are loaded in steps, o
 last part waits for that.
 
 A snapshot is loaded before it is installed, beside the old state. But two large states of a shard may not fit, so there
-the install comes first, and the old state is freed. If that load fails, the replica is deleted, and recovers. The
-metadata always keeps its old state meanwhile, because logins and routes need it.
+the install comes first, and the old state is freed. If that load fails, the replica is deleted, and recovers.
+
+Anything in a node may read the metadata in any turn, so it is never empty between two. It is loaded beside the old
+state for as long as memory is spare. Otherwise the install comes first, and one long step frees the old state and loads
+the new one.
 """
 
 from collections import deque
@@ -40,6 +43,8 @@ from cluster.types import METADATA_GROUP, Entry
 
 KEEPALIVE_MS = STALLED_MS_MAX // 5
 """How often a sender that waits for this node gets the accept again, so that it does not give up."""
+LOAD_SPARE_BYTES_MIN = 64 << 20
+"""A load may take so much memory from one measurement to the next."""
 
 
 @dataclass(slots=True)
@@ -60,7 +65,11 @@ class _SnapshotLoad:
 
 
 class SnapshotReceivers:
-    """Receives the snapshots of all groups, at a bounded rate."""
+    """Receives the snapshots of all groups, at a bounded rate.
+
+    Attributes:
+        spare_bytes: of this node's memory, as last measured.
+    """
 
     def __init__(
         self,
@@ -80,6 +89,7 @@ class SnapshotReceivers:
         self._clock = clock
         self._rate_limit = rate_limit(bytes_per_s_max)
         self.received_bytes = 0  # of all snapshots, since this process began
+        self.spare_bytes = LOAD_SPARE_BYTES_MIN
         self._messenger = messenger
         self._write = write
         self._delete_replica = delete_replica
@@ -227,6 +237,9 @@ class SnapshotReceivers:
     def _load_more(self, durable_turn: int) -> None:
         gid, load = next(iter(self._loads.items()))
         group, receiver = self._groups[gid], load.answer.receiver
+        if load.steps is not None and not load.is_handed_over and self._must_free_first(group, load):
+            load.steps = None
+            load.loaded.discard()
         if load.steps is None:
             if receiver.rows.staged and not self._is_durable(load, durable_turn):
                 return
@@ -256,10 +269,16 @@ class SnapshotReceivers:
             load.steps = load.loaded.read(self._store.rows(group.id))
         elif load.is_handed_over:
             return
-        elif rows.staged and group.applied and group.id != METADATA_GROUP:
+        elif self._must_free_first(group, load):
             self._hand_over(group, load, None)
         else:
             load.steps = load.loaded.read(rows.read(self._store, group.id))
+
+    def _must_free_first(self, group: Group, load: _SnapshotLoad) -> bool:
+        """Whether the old state must be freed before the new one is loaded."""
+        if not (load.answer.receiver.rows.staged and group.applied):
+            return False
+        return group.id != METADATA_GROUP or self.spare_bytes < LOAD_SPARE_BYTES_MIN
 
     def _hand_over(self, group: Group, load: _SnapshotLoad, loaded: StagedCheckpoint | None) -> None:
         receiver, load.is_handed_over = load.answer.receiver, True

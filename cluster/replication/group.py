@@ -91,6 +91,8 @@ class Group:
         self.intake = Intake(raft)
         self.outages = self.intake.outages
         self.agreed_version: Callable[[], int] = int  # the newest that all nodes know, or 0; see `Upgrade`
+        # Drops the caches that would keep the old state in memory while a snapshot loads in its place.
+        self.evict_caches: Callable[[], None] = lambda: None
         self.throttle = CatchUpThrottle(raft)
         self.applied = self.begun = self.applied_term = self.last_ts = 0
         self._groups_with_work = touched
@@ -713,7 +715,8 @@ class Group:
     def stage(self, message: InstallSnapshot, rows: SnapshotRows, loaded: StagedCheckpoint | None) -> None:
         """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows.
 
-        If staged rows come without their `loaded` state, the caller must `finish_install` once the group `is_unloaded`.
+        If a shard's staged rows come without their `loaded` state, the caller must `finish_install` once the group
+        `is_unloaded`. The metadata loads them by itself, in one step.
         """
         self.raft.step(message)
         if self.raft.log.pending_snapshot is message.meta:
@@ -728,7 +731,9 @@ class Group:
         """A snapshot is durably installed in the store: take its state, or make room for that."""
         rows, self.snapshot_rows = self.snapshot_rows, SnapshotRows()
         self.installs += 1
-        if rows.staged and self.loaded is None:
+        if self.loaded is None:
+            self.evict_caches()
+        if rows.staged and self.loaded is None and self.id != METADATA_GROUP:
             # `applied` stays below the snapshot, so no new barrier passes, and the restart ends those that wait.
             self.is_unloaded = True
             self.machine.restore(())

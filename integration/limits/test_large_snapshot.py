@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.types import METADATA_GROUP
 from integration.cgroups.container import contained
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_stream import OK, RawStream, open_stream_ports
@@ -25,6 +26,9 @@ PAYLOAD = bytes(range(256)) * 400
 """All together take 234 MiB, which is nearly the default of `mqtt_retained_bytes_max`."""
 NO_SUBSCRIBERS = 0x10
 COPY_S_MAX = 300
+BINDING_KEYS = [f"{number}{'.word' * 14}{'x' * 160}" for number in range(34_000)]
+"""They take some 180 MiB of memory."""
+IMPORTED_MAX = 2_000
 
 
 @pytest.mark.long
@@ -78,6 +82,35 @@ def test_wiped_node_of_512_mib_copies_a_large_state_of_retained_messages(tmp_pat
             client.ask(mqtt.subscribe(1, (TOPICS[0], 0)))
             assert client.ask().payload == PAYLOAD
         assert not container.kills()
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+def test_late_node_installs_metadata_that_does_not_fit_twice(tmp_path: Path) -> None:
+    cluster = Cluster(tmp_path, settings={"shards": 1})
+    late, other, _ = cluster.nodes
+    with cluster:
+        other.api("PUT", "queues/%2F/q", {"durable": True})
+        for start in range(0, len(BINDING_KEYS), IMPORTED_MAX):
+            _bind(other, BINDING_KEYS[start : start + IMPORTED_MAX])
+        assert cluster.wait_caught_up(METADATA_GROUP, late)
+        late.stop()
+        for _ in range(400):  # more log than the others keep
+            other.api("PUT", "exchanges/%2F/x", {"type": "direct", "arguments": {"pad": "x" * 60_000}})
+            other.api("DELETE", "exchanges/%2F/x")
+        _bind(other, ["new"])
+        late.program = capped(400 << 20)
+        late.start()
+        cluster.wait_ready()
+        for key in (BINDING_KEYS[0], "new"):
+            message = {"properties": {}, "routing_key": key, "payload": "x", "payload_encoding": "string"}
+            assert late.api("POST", "exchanges/%2F/amq.topic/publish", message)["routed"]
+        assert late.metric("warren_snapshot_received_bytes_total") > 5 << 20
+
+
+def _bind(node: Node, keys: list[str]) -> None:
+    binding = {"vhost": "/", "source": "amq.topic", "destination": "q", "destination_type": "queue"}
+    node.api("POST", "definitions", {"bindings": [binding | {"routing_key": key} for key in keys]})
 
 
 def _has_copied(node: Node) -> bool:

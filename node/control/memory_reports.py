@@ -15,6 +15,7 @@ class MemoryReports:
 
     def __init__(self, host: Host, frontend: Frontend) -> None:
         self._windows = host.windows
+        self._snapshot_receivers = host.receivers
         self._metadata = host.groups[METADATA_GROUP]
         self._detector = host.health.detector
         self._messenger = host.messenger
@@ -35,6 +36,7 @@ class MemoryReports:
         active = [node for node in contacts if self._detector.peers[node].is_active]
         of_peers = [self._headroom_by_node.get(node, own) for node in active]
         self._frontend.set_headroom(own, of_peers, input_bytes)
+        self._snapshot_receivers.spare_bytes = own.spare_bytes
         for limit in self.cache_limits:
             limit(own.budget_bytes)
         least_bytes = min([room.budget_bytes for room in (own, *self._headroom_by_node.values())])

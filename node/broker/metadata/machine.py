@@ -271,12 +271,12 @@ class MetadataMachine(MetadataParts):
 
     def restore_in_steps(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Replace the state by what the rows describe. No rows stand for the state of a new cluster."""
+        self._adopt_parts(MetadataParts())  # first, because the old state and the rows may not fit together
+        self._changed_index = None
         left: list[tuple[bytes, bytes]] = []
         for some in slices_of(rows):
             left += some
             yield
-        self._adopt_parts(MetadataParts())
-        self._changed_index = None
         if not left:
             self._create_defaults()
             return
