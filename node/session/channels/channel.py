@@ -56,7 +56,7 @@ from node.session.flow_control import charges
 from node.session.flow_control.accounting import charged_bytes
 from node.session.monitoring.counters import Traffic
 from node.session.pending_requests import Script, Signal, Task
-from node.session.publishing.fanout_window import FanoutWindow
+from node.session.publishing.fanout_window import FanoutWindow, await_queues
 from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
@@ -543,7 +543,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             ):
                 # There is no deadline: a slow cluster is no reason to drop or to return a message.
                 if is_current:
-                    yield from self.wait(session.context.moves.ended)
+                    yield from await_queues(self, session)
                 else:
                     session.node.barrier(self.request(METADATA_GROUP, has_deadline=False))
                     yield

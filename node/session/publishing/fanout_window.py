@@ -79,18 +79,25 @@ def await_room(task: Task, session: ClientSession) -> Script:
     while not guard.has_room(FANOUT):
         is_exhausted = guard.is_exhausted(FANOUT, is_urgent=True) or (session.ended and guard.is_low(FANOUT))
         if is_exhausted and (session.ended or session.kind is HTTP_API):
-            raise refusal_for_room(session)
+            raise _refusal(session)
         if context.pressure.shortage is not None and not session.ended:
             context.gate.notify_blocked(session, context.pressure.shortage)
         yield from task.wait(guard.room_signal(FANOUT), RECHECK_MS)
 
 
-def is_request_without_room(session: ClientSession) -> bool:
-    """Whether a publish of the HTTP API would wait for queues that are created only one by one, for lack of memory."""
-    return session.kind is HTTP_API and session.context.memory.is_exhausted(FANOUT, is_urgent=True)
+def await_queues(task: Task, session: ClientSession) -> Script:
+    """Wait until a message whose queues are moving, held or not created yet may be routed again.
+
+    Raises:
+        ResourceError: the room is used up, so queues are created only one by one. A request of the HTTP API would run
+            out of time.
+    """
+    if session.kind is HTTP_API and session.context.memory.is_exhausted(FANOUT, is_urgent=True):
+        raise _refusal(session)
+    yield from task.wait(session.context.moves.ended)
 
 
-def refusal_for_room(session: ClientSession) -> ResourceError:
+def _refusal(session: ClientSession) -> ResourceError:
     text = f"low on memory: no room for a {FANOUT.what}, so it is not stored; {REMEDY}"
     session.log(text)
     return ResourceError(text)

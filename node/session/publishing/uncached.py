@@ -41,10 +41,9 @@ from node.session.flow_control.accounting import RUN_BYTES
 from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.digests import with_digests
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
-from node.session.publishing.fanout_window import is_request_without_room, refusal_for_room
 from node.session.publishing.publisher import Publisher
 from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
-from node.session.publishing.router import NoPlanYet, QueueHeld, QueuesNotReady
+from node.session.publishing.router import NoPlanYet, QueueHeld
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import direct_reply
@@ -442,14 +441,9 @@ def _plan_for(session: ClientSession, messages: MessageCursor, more_keys: tuple[
         group, uid = reply
         plan: RoutePlan = ReplyPlan(((group, (uid,)),))
     else:
-        try:
-            plan = session.context.router.plan(
-                session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
-            )
-        except QueuesNotReady:
-            if is_request_without_room(session):
-                raise refusal_for_room(session) from None
-            raise
+        plan = session.context.router.plan(
+            session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
+        )
     if session.context.router.held:
         _check_held(session, messages, plan)
     return RETURN_PLAN if is_mandatory and not plan.groups else plan

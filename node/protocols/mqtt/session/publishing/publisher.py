@@ -44,15 +44,10 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client_events import firehose_client
 from node.session.pending_requests import Script, Signal, Task
 from node.session.publishing.bundler import Bundler
-from node.session.publishing.fanout_window import (
-    FanoutWindow,
-    await_room,
-    is_request_without_room,
-    piece_messages_max,
-)
+from node.session.publishing.fanout_window import FanoutWindow, await_queues, piece_messages_max
 from node.session.publishing.publisher import fanout_window_of
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import MetadataBehind, QueueHeld, QueueMoving, QueuesNotReady, TopicPlans
+from node.session.publishing.router import MetadataBehind, QueueHeld, QueueMoving, TopicPlans
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -448,9 +443,7 @@ class Publishing:
         except QueueMoving as obstacle:
             if isinstance(obstacle, QueueHeld):
                 session.context.pressure.hold_up(session, obstacle.uid)
-            elif isinstance(obstacle, QueuesNotReady) and is_request_without_room(session):
-                return await_room(session.script, session)  # it refuses the request
-            return session.script.wait(session.context.moves.ended)
+            return await_queues(session.script, session)
         if plan.is_costly and (waiting := self._try_admit(batch, run, plan, low)):
             return waiting
         if run.number != UNNUMBERED:
