@@ -303,7 +303,7 @@ class Listener:
                 continue
             client = self._sockets.get(output.conn)
             if client is None:
-                self._log_refused_will(output)
+                self._log_late_refusal(output)
                 continue
             match output:
                 case Close():
@@ -351,9 +351,11 @@ class Listener:
         self._frontend.access_result(request_id, answers, valid_ms)
         self._schedule_turn()
 
-    def _log_refused_will(self, output: Output) -> None:
-        if isinstance(output, RequestRefused) and not output.conn:
-            self._refused_request_log.log("a will", output.reason)
+    def _log_late_refusal(self, output: Output) -> None:
+        """What a client has sent takes effect after it has left, and only the log can tell that it did not."""
+        if isinstance(output, RequestRefused):
+            subject = "a request of a client that has left" if output.conn else "a will"
+            self._refused_request_log.log(subject, output.reason)
 
     def _log_refusal(self, client: ClientSocket, output: LoginRefused | RequestRefused) -> None:
         if isinstance(output, LoginRefused):

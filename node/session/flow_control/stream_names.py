@@ -4,6 +4,7 @@ Every request that can give a stream a name passes here. A name that the stream 
 publisher goes on during a memory alarm. A new one is growth.
 """
 
+from collections import Counter
 from collections.abc import Callable, Generator
 from typing import Any, Final
 
@@ -27,6 +28,8 @@ OFFSET_DROPPED_TEXT: Final = (
 TOO_MANY_WAITING_TEXT: Final = (
     "low on memory: too many offsets with new names wait for the end of the memory alarm"
 )
+LOOKUPS_MAX: Final = 16
+"""During an alarm, the groups are asked for the names of so many offsets of a connection at once."""
 
 _OffsetKey = tuple[int, int, bytes]
 """A connection, the uid of a stream, and a name."""
@@ -35,13 +38,14 @@ _OffsetKey = tuple[int, int, bytes]
 class StreamNameAdmission:
     """One for each node."""
 
-    __slots__ = ("_memory_guard", "_moves", "_node", "_waiting_offsets")
+    __slots__ = ("_lookup_counts", "_memory_guard", "_moves", "_node", "_waiting_offsets")
 
     def __init__(self, node: NodeInterface, guard: MemoryGuard, moves: MovingQueues) -> None:
         self._moves = moves
         self._node = node
         self._memory_guard = guard
         self._waiting_offsets: dict[_OffsetKey, int] = {}  # the latest offset of each
+        self._lookup_counts: Counter[int] = Counter()  # by connection
 
     def admit(self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool = False) -> Script:
         """For a request that has an answer. Raises 506 if the name is new, and there is no memory for it."""
@@ -72,25 +76,58 @@ class StreamNameAdmission:
         if not guard.is_low(charge):
             guard.pace(session, charge)
             return offset
-        if session.ended or guard.take(session, charges.WAITING_OFFSET):
-            if session.ended and (yield from self._has_name(task, record, name, is_publisher=False)):
-                return offset
-            session.fail(ResourceError(TOO_MANY_WAITING_TEXT))
-            log(f"{OFFSET_DROPPED_TEXT}: {_describe(record, name, offset)}")
-            return None
         self._waiting_offsets[key] = offset
         try:
-            if not (yield from self._has_name(task, record, name, is_publisher=False)):
-                log(f"{OFFSET_WAITS_TEXT}: {_describe(record, name, offset)}")
-                yield from guard.await_alarm_end(task, charge)
-                guard.pace(session, charge)
+            if not (yield from self._look_up(task, session.conn, record, name)):
+                yield from self._await_alarm_end(task, charge, _describe(record, name, offset), log)
             return self._waiting_offsets[key]
         except NoReply:
             log(f"{OFFSET_DROPPED_TEXT}: {_describe(record, name, self._waiting_offsets[key])}")
             return None
         finally:
             del self._waiting_offsets[key]
-            guard.release(session, charges.WAITING_OFFSET)
+
+    def _look_up(self, task: Task, conn: int, record: QueueRecord, name: bytes) -> Generator[None, Any, bool]:
+        """Whether the stream has the name of an offset. It goes on if the connection ends."""
+        self._lookup_counts[conn] += 1
+        try:
+            return (yield from self._has_name(task, record, name, is_publisher=False))
+        except NoReply as error:
+            if error.is_expired or not self._moves.is_moving(record.uid):
+                raise
+            # The end of the connection has broken off the wait for a move.
+            return (yield from self._has_name(task, record, name, is_publisher=False))
+        finally:
+            self._lookup_counts[conn] -= 1
+            if not self._lookup_counts[conn]:
+                del self._lookup_counts[conn]
+
+    def _await_alarm_end(
+        self, task: Task, charge: charges.Charge, description: str, log: Callable[[str], None]
+    ) -> Script:
+        """For an offset with a new name. Raises NoReply if its connection ends first."""
+        session, guard = task.session, self._memory_guard
+        assert session is not None
+        if guard.is_low(charge):
+            if not session.ended and guard.take(session, charges.WAITING_OFFSET):
+                session.fail(ResourceError(TOO_MANY_WAITING_TEXT))
+            if session.ended:
+                raise NoReply(is_expired=False)
+            log(f"{OFFSET_WAITS_TEXT}: {description}")
+            try:
+                yield from guard.await_alarm_end(task, charge)
+            finally:
+                guard.release(session, charges.WAITING_OFFSET)
+        guard.pace(session, charge)
+
+    def has_room_for_lookup(self, conn: int) -> bool:
+        """If not, the connection's next offset must `await_lookups`."""
+        return self._lookup_counts.get(conn, 0) < LOOKUPS_MAX
+
+    def await_lookups(self, task: Task, conn: int, record: QueueRecord) -> Script:
+        """Hold up a client's requests while its offsets have too many lookups. This one's reply comes after theirs."""
+        if not self.has_room_for_lookup(conn):
+            yield from self.query(task, record, b"", commands.NEXT)
 
     def await_offset(self, task: Task, record: QueueRecord, name: bytes) -> Script:
         """Let a query follow an offset that its client has sent before, unless that waits for the end of an alarm."""

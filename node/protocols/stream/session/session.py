@@ -161,7 +161,8 @@ class StreamSession(SessionWithChannels[StreamChannel, ConnectionEvent]):
         assert requests is not None
         self._publish_order.hold_back(requests)
         readers = [each for each in self._subscriptions() if each.wire.stream == request.stream]
-        if not requests.is_busy and readers and (record := readers[0].readable) is not None:
+        is_free = not requests.is_busy and self.context.stream_names.has_room_for_lookup(self.conn)
+        if is_free and readers and (record := readers[0].readable) is not None:
             store_last_offset(self, record, request.reference.encode(), request.offset)
             return
         requests.add(request)

@@ -139,4 +139,6 @@ def resolve(channel: ClientChannel, request: requests.ResolveOffsetSpec) -> Answ
 
 def store_offset(channel: ClientChannel, request: requests.StoreOffset) -> Script:
     record = yield from permitted_stream(channel, "read", request.stream)
-    store_last_offset(channel.session, record, request.reference.encode(), request.offset)
+    session = channel.session
+    yield from session.context.stream_names.await_lookups(channel, session.conn, record)
+    store_last_offset(session, record, request.reference.encode(), request.offset)

@@ -2,8 +2,11 @@
 
 import pytest
 
+from cluster.replication.envelope import Health
 from node.broker.metadata.records import MoveReason
+from node.core import NodeCore
 from tests.contract.broker import VHOST, Broker
+from tests.contract.situations import set_alarm
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.groups import MEMBER, try_admit_in_order
 from tests.protocols.stream.session.peer import OK, Peer, message
@@ -60,6 +63,22 @@ def test_next_member_finds_the_offset_that_was_stored_in_the_cutover(peer: Peer,
     assert (try_admit_in_order(second, (f.OFFSET, 2)), second.offsets()) == ([True], [2, 3])
     second.send(f.store_offset("group", "s", 3))
     assert second.ask(f.query_offset, "group", "s").value == 3
+
+
+@EACH_HALT
+def test_known_name_takes_the_offset_of_a_client_that_leaves_in_a_cutover_during_an_alarm(
+    peer: Peer, halt: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    peer.send(f.store_offset("old", "s", 1))
+    assert peer.code(f.subscribe, 0, "s") is OK
+    second = Peer(peer.broker)
+    monkeypatch.setattr(NodeCore, "knows_name", lambda *_, **__: False)  # as without a replica
+    with moving(peer, halt):
+        set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+        peer.send(f.store_offset("old", "s", 2))
+        peer.link.hang_up()
+        peer.broker.wait()
+    assert second.ask(f.query_offset, "old", "s").value == 2
 
 
 @EACH_HALT

@@ -8,7 +8,7 @@ from cluster.replication.envelope import Health
 from node.core import NodeCore
 from node.protocols.stream.wire.codes import Code
 from node.session.flow_control.memory_guard import Room
-from node.session.flow_control.stream_names import TOO_MANY_WAITING_TEXT
+from node.session.flow_control.stream_names import LOOKUPS_MAX, TOO_MANY_WAITING_TEXT
 from tests.contract.broker import VHOST, Broker
 from tests.contract.situations import set_alarm
 from tests.node.parts import pressure_of
@@ -55,6 +55,46 @@ def test_known_name_takes_the_last_offset_of_a_client_that_has_gone_during_an_al
     frontend.disconnect(session.conn)
     peer.broker.change()
     assert offsets(peer.broker) == {b"old": 2}
+
+
+@pytest.mark.usefixtures("_anywhere")
+@pytest.mark.parametrize("is_subscribed", [True, False])
+@pytest.mark.parametrize("farewell", [f.close(1), b""], ids=["Close", "none"])
+def test_many_known_names_take_their_offsets_when_a_client_leaves_during_an_alarm(
+    peer: Peer, farewell: bytes, is_subscribed: bool
+) -> None:
+    names = [f"r{number}" for number in range(100)]
+    peer.send(*[f.store_offset(name, "s", 1) for name in names])
+    if is_subscribed:
+        assert peer.code(f.subscribe, 0, "s") is OK
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    peer.link.send(b"".join([f.store_offset(name, "s", 2) for name in ("new", *names)]) + farewell)
+    peer.link.hang_up()
+    peer.broker.wait(1_000)
+    assert offsets(peer.broker) == {name.encode(): 2 for name in names}
+    assert peer.broker.cores[1].frontend.open_requests == 0
+
+
+@pytest.mark.parametrize("is_subscribed", [True, False])
+def test_burst_of_offsets_has_few_lookups_at_once(peer: Peer, is_subscribed: bool) -> None:
+    if is_subscribed:
+        assert peer.code(f.subscribe, 0, "s") is OK
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    frontend = peer.broker.cores[1].frontend
+    (session,) = frontend.sessions()
+    frontend.receive(session.conn, b"".join([f.store_offset(f"r{number}", "s", 7) for number in range(100)]))
+    assert frontend.open_requests == LOOKUPS_MAX + 1
+
+
+def test_log_names_the_offset_with_a_new_name_whose_client_has_left(
+    peer: Peer, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
+    set_alarm(peer.broker, Health.LOW_ON_MEMORY)
+    peer.send(f.store_offset("new", "s", 7))
+    peer.link.hang_up()
+    peer.broker.wait()
+    assert f"has ended: 7 in queue 's' in vhost '{VHOST}', for 'new'" in caplog.text
 
 
 def test_connection_with_too_many_waiting_offsets_is_closed_and_the_log_names_each(
