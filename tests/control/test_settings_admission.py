@@ -76,19 +76,24 @@ def test_change_without_room_on_some_node_is_refused_whole(way: str) -> None:
         fleet.put({"max-length": 5}, priority=1)
         fleet.put(FAIR, "policies/%2F/hidden")
 
-    def change() -> Any:
+    def change(*, is_dry_run: bool = False) -> Any:
+        prefix = "dry-run/" if is_dry_run else ""
         if way == "deletion":
-            return fleet.api("DELETE", POLICY)
+            return fleet.api("DELETE", prefix + POLICY)
         if way == "import":
             policy = {"vhost": "/", "name": "p", "pattern": "^q", "definition": FAIR}
-            return fleet.api("POST", "definitions", {"policies": [policy]})
-        return fleet.put(FAIR, POLICY if way == "policy" else f"operator-{POLICY}")
+            path = "definitions?dry_run=true" if is_dry_run else "definitions"
+            return fleet.api("POST", path, {"policies": [policy]})
+        return fleet.put(FAIR, prefix + (POLICY if way == "policy" else f"operator-{POLICY}"))
 
     fleet.peer_has(NO_ROOM)
     revision, refusal = fleet.api.core.metadata.revision, change()
     assert refusal.status == 503 and "nothing was changed" in refusal.body.decode()
     assert fleet.api.core.metadata.revision == revision
+    preview = change(is_dry_run=True)
+    assert (preview.status, preview.body) == (503, refusal.body)
     fleet.peer_has(UNMEASURED_ROOM)
+    assert change(is_dry_run=True).status == 200
     assert change().status < 300
     assert fleet.fair_count == len(NAMES)
 

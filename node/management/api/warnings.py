@@ -31,9 +31,9 @@ class EffectsParams(Model):
 
 
 async def preview(request: ApiRequest, proposal: ProposedChanges) -> dict[str, Any]:
-    """The response of a dry run."""
+    """The response of a dry run. It is refused like the change."""
     await request.node.changes.read_barrier()
-    return (await find_outcome(request.view, request.node.stats, proposal)).show()
+    return (await _admitted_outcome(request, proposal)).show()
 
 
 @asynccontextmanager
@@ -46,11 +46,16 @@ async def report_effects(
     queues have no room for their new settings.
     """
     has_body = request.params(EffectsParams).effects
-    outcome = await find_outcome(request.view, request.node.stats, proposal)
-    request.node.changes.check_room(outcome.growth_bytes)
+    outcome = await _admitted_outcome(request, proposal)
     yield outcome.show() if has_body else None
     for line in add_warnings(request, outcome):
         logger.warning("a change by user %r: %s", request.caller.name, line)
+
+
+async def _admitted_outcome(request: ApiRequest, proposal: ProposedChanges) -> Outcome:
+    outcome = await find_outcome(request.view, request.node.stats, proposal)
+    request.node.changes.check_room(outcome.growth_bytes)
+    return outcome
 
 
 def add_warnings(request: ApiRequest, outcome: Outcome) -> list[str]:

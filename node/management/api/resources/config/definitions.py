@@ -96,9 +96,9 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     plan = await definitions.plan(request.content, vhost, owner, request.node.stats)
     await _leave_out_protected(request, plan)
     await _warn_of_lockout(request, plan)
+    request.node.changes.check_room(plan.outcome.growth_bytes)
     if params.dry_run:
         return plan.show()
-    request.node.changes.check_room(plan.outcome.growth_bytes)
     is_growth = any(step.section.name in MEMORY_CHARGED_SECTIONS for step in plan.steps)
     await request.require(await plan.version())
     text = f"definitions: {len(plan.steps)} entities"
