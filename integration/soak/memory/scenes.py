@@ -8,6 +8,7 @@ import os
 import random
 import shutil
 from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
 
 from integration.harness import Node
 from integration.soak import faults
@@ -29,8 +30,10 @@ HELD_S = 15
 """Publishers that get no confirm for so long are taken to be held up."""
 BACKLOG_S_MAX = 120
 UNHELD_BYTES_MIN = LIMIT_BYTES // 4
-OVERFILL_BYTES = 1024 * MIB
-"""Other files take so much more than the disk alarm allows. A node counts the free pages of its store as space."""
+OVERFILL_STEP_BYTES = 256 * MIB
+"""A node counts the free pages of its store as space. So another file grows by such steps, until the alarms begin."""
+DISK_CHECK_S = 6
+"""An idle node has measured its disk within so long."""
 
 
 class Scene:
@@ -57,20 +60,13 @@ class Scene:
     async def disk_alarm(self) -> None:
         """Very many publishers send on while they are blocked."""
         crowd, store = await self._connect_crowd(self._draw.randint(1000, 3000), (4 * KIB, 16 * KIB))
-        site = self._stage.site
-        other_file = site.directory / "other-file"
+        other_file = self._stage.site.directory / "other-file"
 
         async def delete_other_file() -> None:
             other_file.unlink(missing_ok=True)
 
         try:
-            with other_file.open("wb") as file:
-                while not all(["disk" in await self._stage.alarms(node) for node in self._nodes]):
-                    free_bytes = shutil.disk_usage(site.directory).free
-                    excess_bytes = free_bytes - site.disk_free_bytes_min + OVERFILL_BYTES
-                    if excess_bytes > MIB:
-                        os.posix_fallocate(file.fileno(), other_file.stat().st_size, excess_bytes)
-                    await asyncio.sleep(1)
+            await self._fill_disk(other_file)
             crowd.start(BATCH)
             await asyncio.sleep(PUSH_S)
             await self._recover({"delete other files": delete_other_file, **_remedies_for(crowd, store)})
@@ -164,6 +160,17 @@ class Scene:
         self._stage.note(f"its {retained.confirmed:,} retained messages were checked")
         await self._recover(remedies)
         await retained.clear(route)
+
+    async def _fill_disk(self, other_file: Path) -> None:
+        site = self._stage.site
+        with other_file.open("wb") as file:
+            while not all(["disk" in await self._stage.alarms(node) for node in self._nodes]):
+                free_bytes = shutil.disk_usage(site.directory).free
+                if free_bytes < 2 * OVERFILL_STEP_BYTES:
+                    raise Failure("the disk is nearly full, and a node has no disk alarm")
+                more_bytes = max(free_bytes - site.disk_free_bytes_min, 0) + OVERFILL_STEP_BYTES
+                os.posix_fallocate(file.fileno(), other_file.stat().st_size, more_bytes)
+                await asyncio.sleep(DISK_CHECK_S)
 
     def _draw_nodes(self) -> list[Node]:
         """Mostly one, which then takes the whole load."""
