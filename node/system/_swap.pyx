@@ -86,6 +86,7 @@ cdef:
     pthread_mutex_t lock
     int file = -1, statm = -1
     char *base = NULL  # it never changes once it is set
+    size_t mapped_bytes = 0  # likewise
     bint is_on = False, is_short = False
     double share
     size_t limit_bytes, disk_free_bytes_min, unmeasured_bytes = 0, used_bytes = 0
@@ -211,7 +212,7 @@ cdef void arena_free(void *context, void *block, size_t size) noexcept nogil:
 # The file
 
 cdef inline bint is_swapped(void *block) noexcept nogil:
-    return base != NULL and <size_t>block - <size_t>base < <size_t>CHUNKS_MAX * CHUNK_BYTES
+    return base != NULL and <size_t>block - <size_t>base < mapped_bytes
 
 
 cdef inline Slab *slab_of(void *block) noexcept nogil:
@@ -249,14 +250,19 @@ cdef bint exceeds_share(size_t size) noexcept nogil:
 
 
 cdef bint map_file() noexcept nogil:
-    global base
+    """The map is halved until it fits. With 39 bits of address space, LMDB's map leaves no room for the whole."""
+    global base, mapped_bytes
     cdef size_t size = <size_t>CHUNKS_MAX * CHUNK_BYTES
     if not allocate_space(0, CHUNKS_MAX):
         return False
     cdef void *mapped = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0)
+    while mapped == MAP_FAILED and size > CHUNK_BYTES:
+        size //= 2
+        mapped = mmap(NULL, size, PROT_READ | PROT_WRITE, MAP_SHARED, file, 0)
     if mapped == MAP_FAILED:
         return False
     madvise(mapped, size, MADV_RANDOM)  # reading ahead would displace the few pages that fit
+    mapped_bytes = size
     base = <char *>mapped
     base[0] = True
     return True
@@ -339,7 +345,7 @@ cdef inline size_t chunks_for(size_t size) noexcept nogil:
 
 cdef size_t find_chunks(size_t count) noexcept nogil:
     """The first of so many free chunks in a row, or 0."""
-    cdef char *end = base + CHUNKS_MAX
+    cdef char *end = base + mapped_bytes // CHUNK_BYTES
     cdef char *first = base
     cdef char *used = base
     while used:

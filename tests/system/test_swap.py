@@ -64,6 +64,26 @@ assert usage().swapped < swapped + MIB
     run(tmp_path, program)
 
 
+def test_state_is_swapped_when_little_address_space_is_left(tmp_path: Path) -> None:
+    """Some kernels for ARM give a process 512 GiB, of which LMDB's map takes the largest part."""
+    program = """
+import mmap
+small_hole, taken, size = mmap.mmap(-1, 4 << 30, mmap.MAP_PRIVATE, prot=0), [], 1 << 56
+while size >= 1 << 30:
+    try:
+        taken.append(mmap.mmap(-1, size, mmap.MAP_PRIVATE, prot=0))
+    except OSError:
+        size //= 2
+small_hole.close()
+start()
+state = [b"x" * MIB for _ in range(64)]
+assert usage().swapped > 16 * MIB, usage()
+del state
+assert usage().swapped < 4 * MIB, usage()
+"""
+    run(tmp_path, program)
+
+
 def test_blocks_of_all_sizes_stay_apart_while_threads_take_them_without_the_gil(tmp_path: Path) -> None:
     """The limit changes all the time, so blocks also move between memory and the file."""
     program = """
