@@ -184,6 +184,7 @@ class Flusher:
                 elif self._flush(delta) and delta is not None:
                     self._journal.drop_page_cache(delta.segment)
                     self._on_flushed(delta)
+                del delta  # or its rows would stay in memory until the next flush
                 if not (self._is_closing or self._is_aborted):
                     self.shrinker.step()
         except Exception as error:  # noqa: BLE001 - task root: whatever failed, nothing may be promised any more

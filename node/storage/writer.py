@@ -44,6 +44,7 @@ class Writer:
 
     Attributes:
         flushes_ms: how long the disk took for each record.
+        flushed_sequence: LMDB has the records of the journal up to this one, so they take no memory any more.
     """
 
     def __init__(
@@ -75,6 +76,7 @@ class Writer:
             0  # `Journal.unflushed_bytes` at the last of these calls, less what was flushed since
         )
         self.flushes_ms = Histogram(LATENCY_BUCKETS_MS)
+        self.flushed_sequence = self._journal.sequence
         self._flusher = Flusher(
             store.environment,
             lambda delta: loop.call_soon_threadsafe(self._on_flushed, delta),
@@ -243,6 +245,7 @@ class Writer:
 
     def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta)
+        self.flushed_sequence = delta.sequence
         self._bypass.on_flushed(delta.sequence)
         before_bytes = self._journal.unflushed_bytes
         self._journal.release(delta.segment)

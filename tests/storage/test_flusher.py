@@ -28,6 +28,23 @@ from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
 from tests.sweeps import sweep
 
 
+def test_rows_of_a_checkpoint_leave_memory_with_their_flush(harness: Harness) -> None:
+    """During a memory alarm, no further flush may come."""
+    freed = threading.Event()
+
+    class Row(bytes):
+        def __del__(self) -> None:
+            freed.set()
+
+    harness.write(
+        GroupWrite(1, entries=entries(1, 2), checkpoint=snapshot(1), checkpoint_rows=[(b"key", Row(b"row"))])
+    )
+    harness.writer.flush_soon()
+    while harness.writer.flushed_sequence < harness.environment.journal.sequence:
+        harness.run()
+    assert freed.wait(30)
+
+
 def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:
     """A message that is consumed soon is written once: its row is left out when the journal is flushed."""
     data = b"x" * 10_000
