@@ -12,7 +12,7 @@ from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import ResyncTask
 from node.runtime.startup import Resources
 from node.system import logs
-from node.system.allocators import CycleCollector, HeapTrimmer
+from node.system.allocators import CycleCollector, HeapTrimSchedule
 from node.system.memory import trim
 
 INTERVAL_MS = 1_000
@@ -30,7 +30,7 @@ class Housekeeping:
     listener: Listener
     monitor: ClusterMonitor
     status: CoreStatus
-    _heap_trimmer: HeapTrimmer = field(init=False, default_factory=lambda: HeapTrimmer(trim))
+    _trim_schedule: HeapTrimSchedule = field(init=False, default_factory=lambda: HeapTrimSchedule(trim))
     _skipped_intervals: int = field(init=False, default=0)
     _is_stopped: bool = field(init=False, default=False)
 
@@ -49,7 +49,7 @@ class Housekeeping:
         self.resources.levels.follow(levels.value if levels is not None else {})
         self.listener.poll()
         client_bytes = frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes
-        self._heap_trimmer.poll(client_bytes + tls.held_bytes + self.core.host.transients.own.memory_bytes)
+        self._trim_schedule.poll(client_bytes + tls.held_bytes + self.core.host.transients.own.memory_bytes)
         self._skipped_intervals = (
             (self._skipped_intervals + 1) % IDLE_INTERVALS_PER_CHECK if idle_mode.is_deep else 0
         )

@@ -25,7 +25,7 @@ from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
 from node.storage.writer import Writer
 from node.system import swap
-from node.system.allocators import HeapKeeper
+from node.system.allocators import HeapRetentionPolicy
 from node.system.memory import MemoryLimit
 from node.system.memory_alarm import MemoryAlarm
 
@@ -61,7 +61,7 @@ class ResourceAlarms:
         large_bytes: Callable[[], int] = int,
     ) -> None:
         """`large_bytes` is the total of the large messages that clients and peers have sent."""
-        self._large_bytes, self._heap_keeper = large_bytes, HeapKeeper()
+        self._large_bytes, self._heap_retention = large_bytes, HeapRetentionPolicy()
         self._on_failure = on_failure
         self._core = core
         self._oom_recovery = out_of_memory
@@ -118,7 +118,7 @@ class ResourceAlarms:
         self._memory_shortage = shortage
         alarm, context = self._memory_alarm, self._core.frontend.context
         self._memory_reports.report(alarm.free_bytes, alarm.reserve_bytes, alarm.input_bytes)
-        self._heap_keeper.poll(now_ms, large_bytes=self._large_bytes(), free_bytes=alarm.free_bytes)
+        self._heap_retention.poll(now_ms, large_bytes=self._large_bytes(), free_bytes=alarm.free_bytes)
         self._report_shortage()
         if self._oom_recovery.poll(context.memory, self._memory_holders.recent() if shortage else None):
             self._thread.submit(self._oom_recovery.write)

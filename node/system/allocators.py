@@ -98,7 +98,7 @@ def _set_malloc_options(options: dict[int, int]) -> None:
             LIBC.mallopt(option, value)
 
 
-class HeapKeeper:
+class HeapRetentionPolicy:
     """Keeps freed blocks while large messages flow and memory is ample. Fresh pages cost more than a copy into them.
 
     What is kept is resident, so the memory alarm counts it. RLIMIT_DATA and RLIMIT_AS would count it even after a trim,
@@ -140,7 +140,7 @@ def set_stack_size() -> None:
         LIBC.pthread_attr_destroy(attributes)
 
 
-class HeapTrimmer:
+class HeapTrimSchedule:
     """Trims the heap after a peak of large messages, and now and then: by itself, malloc returns only its top."""
 
     def __init__(self, trim: Callable[[], object]) -> None:

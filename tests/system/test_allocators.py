@@ -11,8 +11,8 @@ from node.system.allocators import (
     KEPT_ROOM_BYTES_MIN,
     TRIM_POLLS_MAX,
     CycleCollector,
-    HeapKeeper,
-    HeapTrimmer,
+    HeapRetentionPolicy,
+    HeapTrimSchedule,
 )
 
 MIB = 1 << 20
@@ -21,27 +21,27 @@ MIB = 1 << 20
 def test_heap_is_trimmed_when_large_messages_are_gone() -> None:
     """Once for each flood, and not while others of its messages are still there."""
     given: list[int] = []
-    slack = HeapTrimmer(lambda: given.append(1))
+    schedule = HeapTrimSchedule(lambda: given.append(1))
     counts: list[int] = []
     for held_mib in (0, 10, 0, 500, 400, 100, 10, 0, 0, 200, 0, 0):
-        slack.poll(held_mib * MIB)
+        schedule.poll(held_mib * MIB)
         counts.append(len(given))
     assert counts == [0, 0, 0, 0, 0, 0, 1, 1, 1, 1, 2, 2]
 
 
 def test_heap_is_trimmed_now_and_then_without_large_messages() -> None:
     given: list[int] = []
-    trimmer = HeapTrimmer(lambda: given.append(1))
+    schedule = HeapTrimSchedule(lambda: given.append(1))
     for _ in range(3 * TRIM_POLLS_MAX + 1):
-        trimmer.poll(0)
+        schedule.poll(0)
     assert len(given) == 3
 
 
 def test_heap_is_kept_only_while_large_messages_flow() -> None:
     calls: list[tuple[int, bool]] = []
-    keeper = HeapKeeper(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: 0)
+    policy = HeapRetentionPolicy(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: 0)
     for now_ms, large_mib in ((1, 7), (2, 8), (KEPT_MS, 16), (2 * KEPT_MS - 1, 17), (2 * KEPT_MS, 17)):
-        keeper.poll(now_ms, large_bytes=large_mib * MIB, free_bytes=KEPT_ROOM_BYTES_MIN)
+        policy.poll(now_ms, large_bytes=large_mib * MIB, free_bytes=KEPT_ROOM_BYTES_MIN)
     assert calls == [(2, True), (2 * KEPT_MS, False)]
 
 
@@ -50,9 +50,9 @@ def test_heap_is_kept_only_while_large_messages_flow() -> None:
 )
 def test_heap_is_kept_only_while_memory_is_ample(rlimit_bytes: int, expected: list[tuple[int, bool]]) -> None:
     calls: list[tuple[int, bool]] = []
-    keeper = HeapKeeper(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: rlimit_bytes)
+    policy = HeapRetentionPolicy(lambda is_kept: calls.append((now_ms, is_kept)), lambda _: rlimit_bytes)
     for now_ms, share in enumerate((0.9, 1, 0.5, 0.4, 0.9, 1)):
-        keeper.poll(now_ms, large_bytes=100 * MIB, free_bytes=int(share * KEPT_ROOM_BYTES_MIN))
+        policy.poll(now_ms, large_bytes=100 * MIB, free_bytes=int(share * KEPT_ROOM_BYTES_MIN))
     assert calls == expected
 
 

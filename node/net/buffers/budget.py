@@ -64,7 +64,7 @@ class BudgetedSocket:
         self._budget.remove(self)
 
 
-_NOTHING: Final = kernel.Held()
+_NOTHING: Final = kernel.SocketMemory()
 
 
 class SocketBudget:

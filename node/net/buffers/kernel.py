@@ -32,7 +32,7 @@ _CLOSED: Final = (OSError, ValueError)
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
 
 
-class Held(NamedTuple):
+class SocketMemory(NamedTuple):
     """The bytes that the kernel charges for a socket."""
 
     received: int = 0
@@ -117,14 +117,14 @@ def discard_on_close(own: socket.socket) -> None:
         own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
 
 
-def held(own: socket.socket) -> Held:
+def held(own: socket.socket) -> SocketMemory:
     try:
         received, spare, sending = _MEMINFO.unpack(
             own.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size)
         )
     except (*_CLOSED, struct.error):
-        return Held()
-    return Held(received and received + spare, sending)
+        return SocketMemory()
+    return SocketMemory(received and received + spare, sending)
 
 
 def round_trip_s(own: socket.socket) -> float:

@@ -33,7 +33,7 @@ class Site(Server):
 
     clients: list[socket.socket]
 
-    def held(self) -> list[kernel.Held]:
+    def held(self) -> list[kernel.SocketMemory]:
         return [kernel.held(each.socket) for each in self.listener.buffers._sockets]
 
     def fill(self, client: socket.socket, piece: bytes) -> int:
