@@ -301,7 +301,8 @@ class Health(IntFlag):
     DEGRADED = 128  # for one of these two causes it is much slower than a majority, and wants no leadership
     STALLED = 256  # it is degraded, and so slow that it has closed its clients
     DAMAGED = 512  # its store waits for a rebuild, so it should not lead (cluster/repair/store_repair.py)
-    SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY
+    RECLAIMING = 1024  # it is low on memory, but still frees what it can, which may be enough
+    SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY | RECLAIMING
 
 
 class HealthReport(NamedTuple):

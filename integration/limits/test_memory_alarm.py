@@ -6,10 +6,14 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from pika.exceptions import ConnectionClosedByBroker
 
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw, method, short
 from integration.limits.many_messages import QUEUE, capped, expiring, fill
+from integration.limits.tenants import channel_at
+
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 CAP_BYTES = 256 << 20
 BURST = 200
@@ -42,6 +46,26 @@ def _declare_until_refused(node: Node, request: Callable[[int], bytes]) -> int:
             if not client.is_alive():
                 return first
     raise AssertionError("nothing was refused")
+
+
+def _declare_large_queues(node: Node) -> None:
+    """They come slowly, so that the alarm refuses them, and not the size of a burst."""
+    with channel_at(node) as channel:
+        for number in range(2_000):
+            channel.queue_declare(f"q{number}", durable=True, arguments={"x-note": f"{number:05}" * 20_000})
+            channel.connection.sleep(0.02)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("nodes", [1, 3])
+def test_declaration_is_refused_only_for_an_alarm_that_stays(tmp_path: Path, nodes: int) -> None:
+    """Large arguments make large checkpoints, whose rows raise the alarm long before the queues would."""
+    settings = {"memory_bytes_max": 160 << 20}
+    with Cluster(tmp_path, nodes=nodes, is_relayed=False, settings=settings) as cluster:
+        with pytest.raises(ConnectionClosedByBroker, match="until the memory alarm ends"):
+            _declare_large_queues(cluster.nodes[0])
+        assert not wait_for(lambda: all("memory" not in _alarms(node) for node in cluster.nodes), 10)
 
 
 @pytest.mark.long

@@ -26,8 +26,10 @@ def propagate_alarms(health: HealthMonitor, membership: MembershipManager, front
     if alarmed:
         reason = "low on disk" if shortages[alarmed] & Health.LOW_ON_DISK else "low on memory"
         reason += "" if alarmed == membership.node else f" on node {membership.names.get(alarmed, alarmed)}"
-    is_low_on_memory = any(shortage & Health.LOW_ON_MEMORY for shortage in shortages.values())
-    frontend.set_shortage(reason, is_low_on_memory=is_low_on_memory)
+    memory_alarms = [shortage for shortage in shortages.values() if Health.LOW_ON_MEMORY in shortage]
+    is_provisional = bool(memory_alarms) and all(Health.RECLAIMING in each for each in memory_alarms)
+    frontend.context.memory.is_alarm_provisional = is_provisional
+    frontend.set_shortage(reason, is_low_on_memory=bool(memory_alarms))
     frontend.set_alarms(
         disk=Health.LOW_ON_DISK in health.shortage, memory=Health.LOW_ON_MEMORY in health.shortage
     )

@@ -2,7 +2,7 @@
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -37,6 +37,8 @@ IDLE_DISK_CHECK_MS, DEEP_IDLE_DISK_CHECK_MS = 1_000, 5_000
 """An idle node writes nothing, so it measures its disk only so often."""
 CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 """The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
+PROVISIONAL_MS_MAX = 10_000
+"""Requests wait while a memory alarm is provisional. So it is confirmed after this time, however slow the disk is."""
 SHED_TEXT = (
     "%d connections are closed, or the kernel would kill this node: the buffers of its sockets hold %d MiB. "
     "Use fewer connections that are blocked or do not read, or give the node more memory"
@@ -85,6 +87,7 @@ class ResourceAlarms:
         self._disk_measurement: asyncio.Future[str | None] | None = None
         self._disk_shortage: str | None = None
         self._memory_shortage: str | None = None
+        self._reclaiming: Iterator[bool] | None = None  # while that alarm is provisional
 
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
@@ -111,7 +114,7 @@ class ResourceAlarms:
         self._memory_alarm.promised_bytes = sum(self._view.reservations().values())
         self._memory_alarm.spare_bytes = self._view.spare_bytes()
         self._memory_alarm.drainable_bytes = self._drainable_bytes()
-        shortage = self._memory_alarm.poll()
+        shortage = self._poll_memory()
         self._poll_sockets()
         if shortage and not self._memory_shortage:
             self._memory_holders.restart()
@@ -124,6 +127,32 @@ class ResourceAlarms:
             self._thread.submit(self._oom_recovery.write)
             if not self._oom_recovery.is_starting:
                 swap.stop()
+
+    def _poll_memory(self) -> str | None:
+        alarm = self._memory_alarm
+        is_reclaimed = self._reclaiming is not None and not next(self._reclaiming, False)
+        shortage = alarm.confirm() if is_reclaimed else alarm.poll()
+        if not alarm.is_provisional:
+            self._reclaiming = None
+        elif self._reclaiming is None:
+            self._reclaiming = self._reclaim_in_steps(self._host.clock.now_ms + PROVISIONAL_MS_MAX)
+            # The guard gets this measurement at once, but the alarm only with the next tick.
+            self._core.frontend.context.memory.is_alarm_provisional = True
+        return shortage
+
+    def _reclaim_in_steps(self, deadline_ms: int) -> Iterator[bool]:
+        """Free the caches, and the rows of all checkpoints that have begun. Yields True while it waits for the disk."""
+
+        def may_wait() -> bool:
+            return self._host.clock.now_ms < deadline_ms and not self._environment.space.stalled
+
+        while is_any_checkpoint_unwritten(self._host.groups.values()) and may_wait():
+            yield True
+        sequence = self._environment.journal.sequence
+        reclaim_memory(self._store, self._writer)
+        while self._writer.flushed_sequence < sequence and may_wait():
+            yield True
+        self._store.drop_caches()
 
     def _drainable_bytes(self) -> int:
         """Busy publishers would refill their pool at once, and while a disk blocks them, nothing is read anyway."""
@@ -163,7 +192,11 @@ class ResourceAlarms:
 
     def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self._disk_shortage else Health(0)
-        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self._memory_shortage else shortage)
+        if self._memory_shortage:
+            shortage |= Health.LOW_ON_MEMORY
+        if self._memory_alarm.is_provisional:
+            shortage |= Health.RECLAIMING
+        self._host.health.set_shortage(shortage)
         if (self._disk_shortage or self._memory_shortage) and self._driver is not None:
             self._driver.rouse()
 
@@ -229,6 +262,10 @@ def is_entry_needed(groups: Mapping[int, Group], gid: int, index: int) -> bool:
         or index in group.machine.live()
         or any(peer.match_index < index for peer in group.raft.progress.values())
     )
+
+
+def is_any_checkpoint_unwritten(groups: Iterable[Group]) -> bool:
+    return any(group.compactor.is_saving or group.compactor.is_writing for group in groups)
 
 
 def reclaim_memory(store: LmdbStore, writer: Writer) -> None:

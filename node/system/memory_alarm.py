@@ -17,6 +17,8 @@ ALARM_SHARE = 0.8
 """The alarm begins when this share of a limit is in use. The rest is for consumers, checkpoints and snapshots."""
 CLEAR_SHARE = 0.75
 """The alarm ends below this share."""
+CONFIRM_SHARE = (ALARM_SHARE + CLEAR_SHARE) / 2
+"""A new alarm stays if more is in use once the caches are freed. Either way, its next change is some way off."""
 RECLAIM_SHARE = 0.7
 """From this share on, free pages are given back before a measurement: the room of consumers and links ends soon."""
 ADMISSION_SHARE = 0.85
@@ -52,6 +54,7 @@ class MemoryAlarm:
             used only as far as they exceed the room between the alarm and `LAST_RESORT_SHARE`.
         drainable_bytes: likewise. Input in sockets that only this alarm would keep unread. It would keep the alarm up
             for good, so it counts as free up to `LAST_RESORT_SHARE`.
+        is_provisional: the alarm is on, and `confirm` has not been called since it began.
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
         input_bytes: like `free_bytes`, without scattered memory. It is the room for unfinished messages.
         socket_bytes: what its cgroup charges to the process for socket buffers, as of the last poll.
@@ -77,24 +80,35 @@ class MemoryAlarm:
         self._reclaim_at_s = 0.0
         self._reusable = Reusable()
         self._alarm_reason: str | None = None
+        self.is_provisional = False
         self.free_bytes = self.input_bytes = self.socket_bytes = 0
         self.drainable_bytes = self.excess_socket_bytes = 0
         self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
         """Say which limit is near, or return None if there is enough memory. Call it a few times a second."""
-        share = ALARM_SHARE if self._alarm_reason is None else CLEAR_SHARE
+        was_on = self._alarm_reason is not None
+        self._measure(CLEAR_SHARE if was_on else ALARM_SHARE)
+        self.is_provisional = self._alarm_reason is not None and (self.is_provisional or not was_on)
+        return self._alarm_reason
+
+    def confirm(self) -> str | None:
+        """Call this in place of `poll` when the alarm is provisional, and the node has freed all that it can."""
+        self._reclaim_at_s, self.is_provisional = self._clock(), False
+        self._measure(CONFIRM_SHARE)
+        return self._alarm_reason
+
+    def _measure(self, share: float) -> None:
         try:
             if self._describe_exceeded_limit(RECLAIM_SHARE, Reusable()) is None:
                 self._alarm_reason = None
-                return None
+                return
             if self._clock() >= self._reclaim_at_s:
                 self._reusable = self._reclaim()
                 self._reclaim_at_s = self._clock() + RECLAIM_INTERVAL_S
             self._alarm_reason = self._describe_exceeded_limit(share, self._reusable)
         except OSError:
             pass  # no descriptor is left to read /proc with: the last answer stands
-        return self._alarm_reason
 
     def _describe_exceeded_limit(self, share: float, reusable: Reusable) -> str | None:
         """Measure, and describe the first limit of which more than `share` is in use."""

@@ -5,6 +5,8 @@ import subprocess
 import sys
 from dataclasses import dataclass, field
 
+import pytest
+
 from node.system.memory import Charged, Reusable, Usage
 from node.system.memory_alarm import RECLAIM_INTERVAL_S, MemoryAlarm
 
@@ -41,6 +43,22 @@ def test_alarm_ends_lower_than_it_begins() -> None:
     """Publishers are not switched on and off by every message."""
     process = Process()
     assert [bool(process.poll(mib)) for mib in (79, 81, 76, 74, 79)] == [False, True, True, False, False]
+
+
+@pytest.mark.parametrize(("reclaimed_mib", "stays"), [(77, False), (78, True)])
+def test_new_alarm_is_confirmed_only_well_above_its_end(reclaimed_mib: int, stays: bool) -> None:
+    """Or it might refuse a request, and be gone when an operator looks for the reason."""
+    process = Process()
+    assert process.poll(81) and process.poll(reclaimed_mib) and process.alarm.is_provisional
+    assert bool(process.alarm.confirm()) == stays
+    assert bool(process.poll(76)) == stays and not process.alarm.is_provisional
+
+
+def test_confirmation_measures_the_reusable_memory_anew() -> None:
+    process = Process()
+    assert process.poll(81)
+    process.reusable = Reusable(objects=5 * MIB)
+    assert process.alarm.confirm() is None
 
 
 def test_input_that_only_the_alarm_keeps_unread_does_not_keep_it_up() -> None:

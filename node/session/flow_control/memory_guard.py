@@ -4,6 +4,8 @@ The memory alarm alone comes too late: a measurement takes a second to reach the
 can fill a node. So each node reports its room, and the charges of the last second count against it as not measured yet.
 A request that finds the room used up in this way waits for the next measurement, or is refused if it cannot wait.
 
+A new alarm is provisional until its node has freed its caches. A request that can wait is not refused before that.
+
 During an alarm nothing grows, but for small reserves: consumers must be able to connect and to empty their queues.
 What a connection has taken of them returns when it ends. One that does not consume must leave when others need that.
 The last part of a reserve is not for a user who holds much of it, so that the consumers of others get in.
@@ -170,6 +172,7 @@ class MemoryGuard:
         own_room: as last measured.
         has_local_alarm: this node's own alarm.
         has_any_alarm: that of any node, each of which stores all queues and bindings.
+        is_alarm_provisional: each node that has the alarm may yet end it by itself.
         is_recovering_from_oom: the node's last process ran out of memory, so links, backfills and stream readers wait.
         alarm_ended: fires when no node has the alarm any more.
     """
@@ -177,12 +180,15 @@ class MemoryGuard:
     __slots__ = (
         "_accounts",
         "_accounts_by_kind",
+        "_alarm_decided",
+        "_are_rooms_provisional",
         "_gate",
         "_paused",
         "_requests",
         "alarm_ended",
         "has_any_alarm",
         "has_local_alarm",
+        "is_alarm_provisional",
         "is_recovering_from_oom",
         "own_room",
     )
@@ -193,6 +199,9 @@ class MemoryGuard:
         self.has_local_alarm = self.has_any_alarm = self.is_recovering_from_oom = False
         self.own_room = UNMEASURED_ROOM
         self.alarm_ended = Signal()
+        # The rooms follow the end of a provisional alarm only with this node's next measurement.
+        self.is_alarm_provisional = self._are_rooms_provisional = False
+        self._alarm_decided = Signal()
         self._paused: set[ClientConnection] = set()
         needs = (AlarmPolicy.ESSENTIAL, AlarmPolicy.GROWTH, AlarmPolicy.ELASTIC)
         self._accounts_by_kind = {
@@ -212,6 +221,7 @@ class MemoryGuard:
 
     def set_headroom(self, own: Room, of_peers: list[Room]) -> None:
         self.own_room, rooms = own, [own, *of_peers]
+        self._are_rooms_provisional = self.is_alarm_provisional
         least = Room(*map(min, zip(*rooms, strict=True)))
         for account in self._accounts:
             account.room, account.nodes = (least, len(rooms)) if account.is_shared else (own, 1)
@@ -219,15 +229,20 @@ class MemoryGuard:
     @property
     def is_busy(self) -> bool:
         """Whether `tick` has anything to do."""
-        for account in self._accounts:  # noqa: SIM110 - a generator is a call for each
+        for account in self._accounts:
             if not account.is_settled or account.measured.waits:
                 return True
-        return False
+        return bool(self._alarm_decided.waits)
 
     def tick(self) -> None:
         for account in self._accounts:
             if not account.is_settled or account.measured.waits:
                 account.tick(is_low=self._is_low(is_shared=account.is_shared))
+        if self._alarm_decided.waits and not self._is_undecided():
+            self._alarm_decided.fire()
+
+    def _is_undecided(self) -> bool:
+        return self.is_alarm_provisional or self._are_rooms_provisional
 
     # For the sessions
 
@@ -263,10 +278,14 @@ class MemoryGuard:
 
     def admit(self, script: Task, charge: Charge) -> Generator[None, Any, str]:
         """Charge the running request of a script, after those that wait for a measurement already."""
-        account = self._account(charge)
-        if account.must_wait:
-            yield from script.wait(account.measured)
-        return self.take(script.session, charge)
+        while True:
+            account = self._account(charge)
+            if account.must_wait:
+                yield from script.wait(account.measured)
+            refusal = self.take(script.session, charge)
+            if not (refusal and self._is_undecided()):
+                return refusal
+            yield from script.wait(self._alarm_decided)
 
     def pace(self, session: ClientConnection, charge: Charge) -> None:
         """Charge what a publisher has sent already. If that was too much, its socket is not read for a while."""

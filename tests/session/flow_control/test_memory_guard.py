@@ -70,6 +70,31 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
 
+@pytest.mark.parametrize("node", [1, 2], ids=["own", "peer"])
+@pytest.mark.parametrize("stays", [False, True], ids=["ends", "stays"])
+def test_request_waits_while_a_new_alarm_is_provisional(node: int, stays: bool) -> None:
+    fleet = Fleet()
+    device = fleet.connect()
+    health_of(fleet.cores[node]).set_shortage(Health.LOW_ON_MEMORY | Health.RECLAIMING)
+    measure(fleet, node, Room(0, RESERVE_BYTES))
+    assert subscribe(device, 1_000) == []
+    assert fleet.connect().subscribe(("one", 0)) == [0], "what fits into a reserve does not wait"
+
+    room = Room(0, RESERVE_BYTES) if stays else UNMEASURED_ROOM
+    fleet.cores[node].memory_reports.report(*room)
+    health_of(fleet.cores[node]).set_shortage(Health.LOW_ON_MEMORY if stays else Health(0))
+    fleet.wait(600)
+    measure(fleet, node, room)
+    assert kinds(device.take())[0][0] == ("DISCONNECT" if stays else "SUBACK")
+
+
+def test_request_is_refused_at_once_if_another_alarm_is_confirmed() -> None:
+    fleet = Fleet()
+    health_of(fleet.cores[1]).set_shortage(Health.LOW_ON_MEMORY | Health.RECLAIMING)
+    raise_alarm(fleet, 2)
+    assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
+
+
 @pytest.mark.parametrize("delay_s", [0, 600])
 def test_persistent_session_with_a_large_will_reconnects_during_an_alarm(delay_s: int) -> None:
     """However often it does."""
