@@ -341,12 +341,15 @@ class History:
     def _split_block_extents(self, number: int, runs_by_extent: list[list[Run]]) -> None:
         parts = []
         for extent, runs in zip(self._open(number), runs_by_extent, strict=True):
-            rest = extent
+            if runs == [extent.run]:
+                parts.append(extent)
+                continue
+            first, rest = len(parts), extent
             for run in runs:
                 part, rest = rest.split(rest.start + run[COUNT])
                 parts.append(part._replace(run=run))
-        self._adjust_totals(self._open(number), -1)
-        self._adjust_totals(parts, 1)
+            self._adjust_totals([extent], -1)
+            self._adjust_totals(parts[first:], 1)
         self._replace_blocks(number, number + 1, parts)
         for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
             self._blocks[at] = _pack_extents(self._blocks[at])
