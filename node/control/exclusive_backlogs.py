@@ -26,7 +26,7 @@ RELEASE_SHARE: Final = 0.875
 REVIEW_STEP_DIVISOR: Final = 16
 """The queues are reviewed again as soon as they have taken one of so many parts of what was free."""
 OWNER_ALLOWANCE_DIVISOR: Final = 4
-"""One of so many parts of the pool is for what the owners of held queues still publish."""
+"""One of so many parts of the pool is for what the owners of held queues still add to them."""
 WEIGHED_QUEUES_MAX: Final = 32
 """In one review, those that have changed most. The others are taken to have messages like their earlier ones."""
 
@@ -36,6 +36,7 @@ class ExclusiveBacklogs:
 
     Attributes:
         held: the weight of each such queue in bytes, by uid.
+        has_room_for_owners: by uid, whether it has grown by less than its allowance since its hold began.
     """
 
     def __init__(self, group: TransientGroup, machine: TransientQueueMachine, guard: MemoryGuard) -> None:
@@ -43,6 +44,8 @@ class ExclusiveBacklogs:
         self._machine = machine
         self._guard = guard
         self.held: dict[int, int] = {}
+        self.has_room_for_owners: dict[int, bool] = {}
+        self._first_weights: dict[int, int] = {}  # of `held`
         self._weighed: dict[int, tuple[int, int]] = {}  # by uid: so many messages have weighed so many bytes
         self._room = guard.own_room
         self._measured_bytes = 0  # the part of `size_bytes` that `_room` has seen
@@ -78,8 +81,15 @@ class ExclusiveBacklogs:
                 for uid, weight in weights.items()
                 if weight > (threshold * RELEASE_SHARE if uid in self.held else threshold)
             }
+        self._review_allowances()
         self._group.is_full = free_bytes < 0 and size_bytes - self._measured_bytes >= self._room.free_bytes
         self._group.report_growth(max(free_bytes, reserve_bytes) // REVIEW_STEP_DIVISOR)
+
+    def _review_allowances(self) -> None:
+        first = {uid: self._first_weights.get(uid, weight) for uid, weight in self.held.items()}
+        self._first_weights = first
+        allowance_bytes = self.owner_allowance_bytes // max(len(first), 1)
+        self.has_room_for_owners = {uid: self.held[uid] - first[uid] <= allowance_bytes for uid in first}
 
     def heaviest(self) -> tuple[int, int]:
         """The weight and the uid of a queue, for operators. Zeros: all are empty."""

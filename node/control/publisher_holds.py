@@ -47,7 +47,7 @@ class PublisherHolds(ControlLoop):
                 if machine.with_waiting_letters and self._host.directory[group].leads
                 for uid in filter(machine.holds_up_publishers, machine.with_waiting_letters)
             }
-            self.backlogs.review()
+            self._review()
             if self._announced or self._for_letters or self.backlogs.held:
                 self._announce()
             self._held.expire(now_ms)
@@ -57,9 +57,13 @@ class PublisherHolds(ControlLoop):
 
     def _on_growth(self) -> None:
         """A tick would be too late: until then, publishers can bring more than the node has left."""
-        self.backlogs.review()
+        self._review()
         if not self._announced.issuperset(self.backlogs.held):
             self._announce()
+
+    def _review(self) -> None:
+        self.backlogs.review()
+        self._held.has_room_for_owners = self.backlogs.has_room_for_owners
 
     def _announce(self) -> None:
         node, detector = self._context.node, self._host.health.detector

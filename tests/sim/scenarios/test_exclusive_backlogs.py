@@ -210,6 +210,21 @@ def test_subscriber_that_also_publishes_can_still_catch_up() -> None:
     assert len(received(slow)) == count + 3
 
 
+def test_subscriber_that_publishes_as_much_as_it_consumes_never_waits() -> None:
+    """It puts each message back at the end of its queue, which others have filled."""
+    cluster = small_cluster()
+    slow, other = subscriber(cluster, "slow"), client_of(cluster, 1)
+    flood(cluster, other, "slow")
+    for tag in range(1, FLOOD):
+        assert len(received(slow)) == tag
+        slow.amqp.publish(1, "", "slow", BODY)
+        step(cluster, slow, 20)
+        slow.amqp.ack(1, tag)
+        step(cluster, slow, 20)
+    assert confirmed(slow) == FLOOD - 1
+    assert memory_bytes(cluster) < POOL_BYTES
+
+
 def test_subscriber_that_floods_its_own_queue_is_held_up_and_can_hang_up() -> None:
     cluster = small_cluster()
     slow = subscriber(cluster, "slow")
