@@ -166,7 +166,9 @@ class ResourceAlarms:
     def _poll_sockets(self) -> None:
         alarm = self._memory_alarm
         room = Room(alarm.free_bytes, alarm.reserve_bytes)
-        self._sockets.follow_memory(alarm.limit_bytes, room_bytes=room.budget_bytes)
+        self._sockets.follow_memory(
+            alarm.limit_bytes, room_bytes=room.budget_bytes, spare_bytes=room.spare_bytes
+        )
         self._sockets.poll(alarm.socket_bytes)
         if alarm.excess_socket_bytes and (count := self._sockets.shed(alarm.excess_socket_bytes)):
             logger.warning(SHED_TEXT, count, alarm.socket_bytes >> 20)

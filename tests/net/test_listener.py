@@ -15,6 +15,7 @@ import pytest
 from node.config.addresses import Address
 from node.errors import InternalError
 from node.net import acceptor
+from node.net.buffers import kernel
 from node.net.client_socket import READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES, ClientSocket
 from node.net.listener import OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSE_S
 from node.net.sockets import listen
@@ -333,6 +334,7 @@ async def _user_beyond_its_share_pauses_longer_the_fuller_the_node_is() -> None:
 
 async def _ended_connections_leave_nothing() -> None:
     """Not even for as long as a client may take to close: that would be 5 s of connections."""
+    kernel.limits()  # it stays in its cache
     server = Server()
     await server.start([server.socket])
     with nothing_left_of("node.net"):

@@ -16,6 +16,7 @@ from typing import Final
 
 from node.net.buffers import kernel
 from node.net.buffers.pool import Pool
+from node.net.buffers.promises import Promises
 from node.net.buffers.socket_buffers import ReceiveBuffer, SendBuffer
 
 POOL_DIVISOR: Final = 16
@@ -44,7 +45,7 @@ class BudgetedSocket:
         self, own: socket.socket, budget: "SocketBudget", end: Callable[[str], None], *, is_one_of_many: bool
     ) -> None:
         self.socket, self._budget, self.end = own, budget, end
-        self.receiving = ReceiveBuffer(own, budget.receiving, is_one_of_many=is_one_of_many)
+        self.receiving = ReceiveBuffer(own, budget.receiving, budget.promises, is_one_of_many=is_one_of_many)
         self.sending = SendBuffer(own, budget.sending)
         self.held = _NOTHING
         self.is_shed = False
@@ -74,15 +75,20 @@ class SocketBudget:
 
     def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT) -> None:
         self.receiving, self.sending = Pool(0), Pool(0)
-        self.unread_bytes = 0
+        self.promises = Promises()
+        self.unread_bytes = self._spare_bytes = 0
         self._sockets: dict[BudgetedSocket, None] = {}
         self._unmeasured: deque[BudgetedSocket] = deque()  # in this round
         self._full: dict[int, Callable[[], None]] = {}  # by file descriptor, whom to tell of room
         self._epoll: select.epoll | None = None  # while any are full
         self.follow_memory(memory_bytes, room_bytes=memory_bytes)
 
-    def follow_memory(self, limit_bytes: int, *, room_bytes: int) -> None:
-        """Input gets no more than the node's room for it. Output keeps its pool, because deliveries free memory."""
+    def follow_memory(self, limit_bytes: int, *, room_bytes: int, spare_bytes: int = 0) -> None:
+        """Input gets no more than the node's room for it. Output keeps its pool, because deliveries free memory.
+
+        To keep promises, input may have a whole pool even so, and `spare_bytes` beyond it.
+        """
+        self._spare_bytes = max(spare_bytes, 0)
         self.sending.bytes_max = limit_bytes // POOL_DIVISOR
         self.receiving.bytes_max = min(self.sending.bytes_max, room_bytes)
 
@@ -96,6 +102,7 @@ class SocketBudget:
     def remove(self, closed: BudgetedSocket) -> None:
         self._sockets.pop(closed, None)
         self.receiving.remove(closed.receiving)
+        self.promises.remove(closed.receiving)
         self.sending.remove(closed.sending)
         self.unread_bytes -= closed.held.received
         closed.held, closed.end = _NOTHING, _ignore  # its protocol refers to it, and that would be a cycle
@@ -107,6 +114,8 @@ class SocketBudget:
         now_s = monotonic()
         self.receiving.poll(now_s)
         self.sending.poll(now_s)
+        input_bytes_max = self.sending.bytes_max + self._spare_bytes
+        self.promises.poll(now_s, lent_bytes_max=input_bytes_max - self.receiving.size_bytes)
         if not self._unmeasured and max(charged_bytes, self.unread_bytes) > self.receiving.bytes_max:
             self._unmeasured.extend(self._sockets)
         count = min(len(self._unmeasured), MEASUREMENTS_PER_POLL_MAX)

@@ -23,10 +23,12 @@ KERNEL_DEFAULT_BYTES: Final = 128 << 10
 """With this size a receive buffer would begin, by the default of net.ipv4.tcp_rmem."""
 SEND_BYTES_MAX: Final = 4 << 20
 """The default of net.ipv4.tcp_wmem, which bounds a send buffer too."""
+PACKET_BYTES_MAX: Final = 68 << 10
+"""The kernel joins the packets of a network card, up to this size."""
 _RECEIVE_BYTES_DEFAULT_MAX: Final = 6 << 20
 _SO_MEMINFO, _SO_BUF_LOCK, _RECEIVE_LOCK = 55, 72, 2  # asm-generic/socket.h, linux/socket.h
 _MEMINFO: Final = struct.Struct("I12xII")  # rmem_alloc, fwd_alloc, wmem_queued
-_TCP_INFO: Final = struct.Struct("68xI")  # tcpi_rtt, in microseconds
+_TCP_INFO: Final = struct.Struct("148xI")  # tcpi_min_rtt, in microseconds
 _CLOSED: Final = (OSError, ValueError)
 """uvloop raises the second for a socket that it has closed."""
 _NO_LINGER: Final = struct.pack("ii", 1, 0)
@@ -128,6 +130,7 @@ def held(own: socket.socket) -> SocketMemory:
 
 
 def round_trip_s(own: socket.socket) -> float:
+    """The shortest of the last minutes, so delayed acks and queues do not count. 0: the kernel does not tell."""
     try:
         (round_trip_us,) = _TCP_INFO.unpack(
             own.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO.size)

@@ -4,8 +4,8 @@ The pool counts sizes and not contents, so it is within its bound even if all it
 gets what it wants while there is room. If one with steady traffic gets less than an equal share, the pool is short:
 those above that share shrink as their traffic goes on, and idle ones give up what they have.
 
-TCP cannot take back a window that it has promised. If the peer of a shrunk buffer uses it while the node does not read,
-packets are dropped, and sent again later. So bursts take only from the first half of the pool, and shrink nobody.
+A shrunk buffer may need its old size again (promises.py). So bursts take only from the first half of the pool, and
+shrink nobody.
 """
 
 import sys
@@ -79,7 +79,7 @@ class Pool:
             is_steady = now_s - buffer.busy_since_s >= PERIOD_S
             free_bytes = (self.bytes_max if is_steady else self.bytes_max // 2) - self.size_bytes
             granted_bytes = min(wanted_bytes, size_bytes + free_bytes // 2)
-            if granted_bytes > size_bytes + size_bytes // SHRINK_DIVISOR:
+            if granted_bytes >= min(wanted_bytes, size_bytes + size_bytes // SHRINK_DIVISOR):
                 self.resize(buffer, granted_bytes)
             if is_steady and granted_bytes < min(wanted_bytes, share_bytes):
                 self._short_until_s = now_s + PERIOD_S

@@ -10,11 +10,16 @@ from typing import Final
 from node.net.buffers import kernel
 from node.net.buffers.kernel import BASE_BYTES, KERNEL_DEFAULT_BYTES, SEND_BYTES_MAX
 from node.net.buffers.pool import GROWTH_FACTOR, Buffer, Pool
+from node.net.buffers.promises import Promises
 from node.net.sockets import unsent_bytes
 
 ROUND_TRIPS_MAX: Final = 3
 TURN_S: Final = 0.025
 """If half a buffer arrives within so many round trips and a turn of the node, its window may be what slows the peer."""
+TURN_BYTES_MAX: Final = 2 << 20
+"""It holds what a turn reads of one client. More helps only a distant peer, and makes the messages of others wait."""
+SHUT_BYTES: Final = 4 << 10
+"""About the smallest size that the kernel takes."""
 
 
 class ReceiveBuffer(Buffer):
@@ -24,11 +29,11 @@ class ReceiveBuffer(Buffer):
     only counts it, until the pool makes it shrink, or unless it is one of so many that they alone would fill the pool.
     """
 
-    __slots__ = ("_is_locked", "_pool", "_socket")
+    __slots__ = ("_is_locked", "_pool", "_promises", "_socket")
 
-    def __init__(self, own: socket.socket, pool: Pool, *, is_one_of_many: bool) -> None:
+    def __init__(self, own: socket.socket, pool: Pool, promises: Promises, *, is_one_of_many: bool) -> None:
         super().__init__(monotonic())
-        self._socket, self._pool, self._is_locked = own, pool, False
+        self._socket, self._pool, self._promises, self._is_locked = own, pool, promises, False
         if kernel.limits().can_unlock:
             pool.resize(self, kernel.receive_size(own))
         elif is_one_of_many:
@@ -36,20 +41,39 @@ class ReceiveBuffer(Buffer):
 
     def check(self, read_bytes: int) -> None:
         """`read_bytes` are those of the last read. On a busy node, only they show that the buffer was full."""
+        if self in self._promises.promised:
+            passed_bytes = max(read_bytes, self.size_bytes // 2)
+            self._pool.record(self, self.size_bytes + self._promises.end_loan(self))
+            self._promises.note_read(self, passed_bytes)
         now_s, wanted_bytes = monotonic(), self.size_bytes
         if not self._is_locked:
             self._pool.record(self, kernel.receive_size(self._socket))
             wanted_bytes = self.size_bytes
         elif self.size_bytes < (bytes_max := kernel.limits().bytes_max):
-            was_full = read_bytes >= self.size_bytes // GROWTH_FACTOR
-            if (
-                was_full
-                or now_s - self.checked_s <= ROUND_TRIPS_MAX * kernel.round_trip_s(self._socket) + TURN_S
-            ):
-                wanted_bytes = min(max(GROWTH_FACTOR * self.size_bytes, KERNEL_DEFAULT_BYTES), bytes_max)
+            wanted_bytes = min(self._wanted_bytes(read_bytes, now_s - self.checked_s), bytes_max)
         self._pool.adjust(self, wanted_bytes, now_s)
 
+    def _wanted_bytes(self, read_bytes: int, elapsed_s: float) -> int:
+        size_bytes, round_trips_s = self.size_bytes, ROUND_TRIPS_MAX * kernel.round_trip_s(self._socket)
+        larger_bytes = max(GROWTH_FACTOR * size_bytes, KERNEL_DEFAULT_BYTES)
+        # If input waits in the buffer, the node slows the peer, and not the window.
+        if elapsed_s <= round_trips_s and self.held_bytes() < size_bytes // GROWTH_FACTOR:
+            return larger_bytes
+        was_full = read_bytes >= size_bytes // GROWTH_FACTOR
+        if was_full or elapsed_s <= round_trips_s + TURN_S:
+            return max(min(larger_bytes, TURN_BYTES_MAX), size_bytes)
+        return size_bytes
+
+    def shut(self) -> None:
+        """Its input no longer counts, and so neither does its promise."""
+        self._pool.remove(self)
+        self._promises.remove(self)
+        kernel.lock_receive_size(self._socket, SHUT_BYTES)
+
     def resize(self, size_bytes: int) -> int:
+        self._promises.end_loan(self)
+        if size_bytes < self.size_bytes:
+            self._promises.note_shrinking(self)
         self._is_locked = True
         return kernel.lock_receive_size(self._socket, size_bytes)
 

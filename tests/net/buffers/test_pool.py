@@ -48,6 +48,13 @@ def test_lone_peer_gets_all_that_it_wants_at_once() -> None:
     assert lone.size_bytes == LARGEST_BYTES
 
 
+def test_last_step_is_granted_however_small() -> None:
+    scene, lone = Scene(), Peer()
+    scene.pool.resize(lone, LARGEST_BYTES - 1)
+    scene.send([lone], STEP_S)
+    assert lone.size_bytes == LARGEST_BYTES
+
+
 def test_latecomers_get_as_much_as_those_that_took_the_pool() -> None:
     scene, early, late = Scene(), peers(10), peers(90)
     scene.send(early, 3)
