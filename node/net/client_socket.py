@@ -226,6 +226,8 @@ class ClientSocket(asyncio.Protocol):
         self._listener.unread(self, self.unread_bytes if self._is_slow_reader else 0)
 
     def _shed(self, reason: str) -> None:
+        if (paced := self.paced_input) is not None:
+            paced.discard_input()
         self._listener.shed(self, reason)
 
     @property

@@ -23,6 +23,7 @@ from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.layer import ProtocolFactory
 from node.net.paced_input import PacedInput, Pacing
 from node.net.proxy_protocol import TrustedProxies
+from node.net.sliced_input import SLICE_BYTES_MAX, Slicing
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
 from node.session.flow_control.unread_deliveries import SocketBacklog
@@ -123,10 +124,11 @@ class Listener:
         self._fault_log = RateLimitedLog(logger, "internal errors", FAULT_LOG_PERIOD_S, level=logging.ERROR)
         self.pacer = pacer = pacer or Pacer()
         self.buffers = buffers or SocketBudget()
-        self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend), self.buffers)
+        admission = LoginAdmission(pacer, overload or Overload(), frontend)
+        self._pacing = Pacing(pacer, admission, self.buffers, Slicing(self._end_slice))
         self._acceptor = Acceptor(self._refused_client_log, pacer, lambda: frontend.is_cut_off)
         self._proxies = TrustedProxies(proxies, self._refused_client_log)
-        frontend.watch_sockets(self._client_backlog, self._has_pending_input)
+        frontend.watch_sockets(self._client_backlog, self._has_pending_input, self._follow_alarm)
 
     async def start(
         self,
@@ -225,6 +227,20 @@ class Listener:
             client.pause_for(
                 OVERFULL_PAUSE_S * (1 if self._frontend.is_within_share(client.conn) else pauses)
             )
+
+    def _follow_alarm(self, *, is_on: bool) -> None:
+        """Clients that connect during the alarm need no slices, because they share an allowance (backpressure.py)."""
+        self._pacing.slicing.is_on = is_on
+        if is_on:
+            for client in self._sockets.values():
+                if (paced := client.paced_input) is not None:
+                    self.pacer.run(paced.begin_slices)
+
+    def _end_slice(self, conn: int) -> int:
+        """The event loop would read on until the turn's end. Returns what is missing of the client's message."""
+        if self._frontend.is_held(conn) and (client := self._sockets.get(conn)) is not None:
+            client.pause_reading()
+        return self._frontend.awaited_bytes(conn) if self._frontend.is_connected(conn) else SLICE_BYTES_MAX
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         self.check_lease(perf_counter())  # a ping counts by the node's clock

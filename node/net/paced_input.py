@@ -14,6 +14,7 @@ from cluster.pacer import Pacer
 from cluster.rate_limited_log import RateLimitedLog
 from node.net.admission import LoginAdmission
 from node.net.buffers.budget import BudgetedSocket, SocketBudget
+from node.net.sliced_input import SLICE_BYTES, SlicedInput, Slicing
 from node.net.socketless import LOST_SOCKET
 from node.net.sockets import unread_bytes
 
@@ -45,6 +46,7 @@ class Pacing:
     pacer: Pacer
     admission: LoginAdmission
     buffers: SocketBudget
+    slicing: Slicing
     kept_bytes: int = 0
     given_up: RateLimitedLog = field(default_factory=lambda: RateLimitedLog(logger, "abandoned logins", 60))
 
@@ -54,6 +56,7 @@ class PacedInput(asyncio.Protocol):
     conn: the number of its session; 0: it has none yet.
     accepted_from: a socket that is reset already no longer tells its peer.
     buffers: those of its socket, once it is open.
+    sliced: what reads the socket in its place during an alarm.
     """
 
     __slots__ = (
@@ -67,6 +70,7 @@ class PacedInput(asyncio.Protocol):
         "accepted_from",
         "buffers",
         "conn",
+        "sliced",
     )  # fmt: skip
 
     def __init__(self, factory: Callable[[], asyncio.Protocol], pacing: Pacing) -> None:
@@ -79,6 +83,7 @@ class PacedInput(asyncio.Protocol):
         self._waiting_since_s = 0.0  # while it waits to be admitted
         self.accepted_from = ("", 0)
         self.conn = 0
+        self.sliced: SlicedInput | None = None
         self.buffers: BudgetedSocket
 
     @property
@@ -102,6 +107,21 @@ class PacedInput(asyncio.Protocol):
     def _shed(self, _reason: str) -> None:
         """During a handshake, a client cannot be told anything."""
         self._socket.abort()
+
+    def begin_slices(self) -> None:
+        if not (self._is_sliced or self._socket.is_closing()):
+            self.sliced = SlicedInput(self._socket, self, self._pacing.slicing, self.conn)
+
+    def discard_input(self) -> None:
+        """Free the memory of a client that is being closed. It may send on, and must still be able to read why."""
+        self.begin_slices()
+        if self.sliced is not None:
+            self.sliced.discard_all()
+            self.buffers.receiving.shut()
+
+    @property
+    def _is_sliced(self) -> bool:
+        return self.sliced is not None and self.sliced.slice_bytes > 0
 
     def data_received(self, data: bytes) -> None:
         pacer, receiving = self._pacing.pacer, self.buffers.receiving
@@ -138,6 +158,8 @@ class PacedInput(asyncio.Protocol):
         """What is kept will be published even during an alarm. So a node whose sockets may not grow keeps less."""
         if self._waiting_since_s:
             return BUFFERED_BYTES_MAX
+        if self._is_sliced:
+            return SLICE_BYTES - 1
         return min(BUFFERED_BYTES_MAX, self.buffers.receiving.size_bytes // 2)
 
     def _take_buffered(self) -> bytes:
@@ -191,7 +213,7 @@ class PacedInput(asyncio.Protocol):
         if self._is_login_abandoned:
             exc = None
             self._discard()
-        self._socket = LOST_SOCKET
+        self._socket, self.sliced = LOST_SOCKET, None
         self.buffers.release()
         self._pacing.admission.remove(self)
         try:
@@ -210,4 +232,6 @@ class PacedInput(asyncio.Protocol):
 def paced_input_of(transport: asyncio.BaseTransport | None) -> PacedInput | None:
     """That below a socket or a layer. None: there is no socket, or it is not one of a client port."""
     lowest = transport.get_protocol() if transport is not None else None
+    if isinstance(lowest, SlicedInput):
+        lowest = lowest.upper
     return lowest if isinstance(lowest, PacedInput) else None

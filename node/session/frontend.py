@@ -93,6 +93,7 @@ class Frontend:
         "_is_retired",
         "_lease",
         "_node",
+        "_on_alarm",
         "_pending_close_reasons",
         "_revocation",
         "_sessions",
@@ -136,6 +137,7 @@ class Frontend:
         )
         self.services: tuple[Service, ...] = ()
         self.is_cut_off = self._is_retired = False
+        self._on_alarm: Callable[..., None] | None = None
         self._unleased_groups: Collection[int] = ()
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
@@ -319,6 +321,15 @@ class Frontend:
         session = self._sessions.get(conn)
         return CLOSED if session is None else session.core.state
 
+    def is_held(self, conn: int) -> bool:
+        """Whether its socket must not be read. The PauseReading for it may still wait for `take_output`."""
+        return conn in self._context.gate.paused
+
+    def awaited_bytes(self, conn: int) -> int:
+        """What is still missing of the messages that a client has begun."""
+        session = self._sessions.get(conn)
+        return 0 if session is None else max(session.partial_bytes - session.core.arrived_bytes, 0)
+
     def is_connected(self, conn: int) -> bool:
         """Whether the answer to a CheckLogin could still reach its client."""
         session = self._sessions.get(conn)
@@ -336,6 +347,8 @@ class Frontend:
 
     def set_shortage(self, reason: str | None, *, is_low_on_memory: bool = False) -> None:
         """Block publishers, because a node has a disk or memory alarm. None: unblock them."""
+        if (reason is None) != (self._context.pressure.shortage is None) and self._on_alarm is not None:
+            self._on_alarm(is_on=reason is not None)
         self._context.memory.has_any_alarm = is_low_on_memory
         self._context.pressure.set_shortage(reason)
         if reason is None:
@@ -381,9 +394,16 @@ class Frontend:
         self._context.locator.lapsed = _ALL_GROUPS if is_retired else self._unleased_groups
 
     def watch_sockets(
-        self, backlog_of: Callable[[int], SocketBacklog], has_unread: Callable[[int], bool] = lambda _: False
+        self,
+        backlog_of: Callable[[int], SocketBacklog],
+        has_unread: Callable[[int], bool] = lambda _: False,
+        on_alarm: Callable[..., None] | None = None,
     ) -> None:
-        """They tell how much the socket of a connection holds for its client, and whether it holds input."""
+        """They tell how much the socket of a connection holds for its client, and whether it holds input.
+
+        `on_alarm` gets `is_on` when an alarm begins to block publishers, and when the last one ends.
+        """
+        self._on_alarm = on_alarm
         self.lag_control.unread.backlog_of = backlog_of
         self._context.timers.has_unread = has_unread
 

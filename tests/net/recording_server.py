@@ -25,15 +25,28 @@ class Recorder:
         self.states: dict[int, State] = {}
         self.modest: set[int] = set()
         self.overdraft_bytes = 0
-        self.is_cut_off = self.is_full = False
+        self.message_bytes = 0  # of the first message
+        self.is_cut_off = self.is_full = self.holds_publishers = False
 
     def is_within_share(self, conn: int) -> bool:
         return conn in self.modest
 
     def watch_sockets(
-        self, backlog_of: Callable[[int], SocketBacklog], has_unread: Callable[[int], bool]
+        self,
+        backlog_of: Callable[[int], SocketBacklog],
+        has_unread: Callable[[int], bool],
+        on_alarm: Callable[..., None],
     ) -> None:
-        self.backlog_of, self.has_unread = backlog_of, has_unread
+        self.backlog_of, self.has_unread, self.on_alarm = backlog_of, has_unread, on_alarm
+
+    def is_connected(self, _conn: int) -> bool:
+        return True
+
+    def is_held(self, _conn: int) -> bool:
+        return self.holds_publishers and b"publish" in self.received
+
+    def awaited_bytes(self, _conn: int) -> int:
+        return max(self.message_bytes - len(self.received), 0)
 
     def admit(self, conn: int) -> None:
         self.calls.append(("admit", conn))

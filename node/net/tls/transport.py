@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from node.net.layer import Layer, ProtocolFactory
+from node.net.paced_input import PacedInput, paced_input_of
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
 from node.net.socketless import LOST_SOCKET
 from node.net.sockets import has_peer_closed
@@ -43,9 +44,11 @@ class TlsTransport(Layer):
         "_handshake_waited_s",
         "_handshakes",
         "_has_eof",
+        "_has_rest",
         "_incoming",
         "_is_step_pending",
         "_outgoing",
+        "_paced",
         "_partial_hello",
         "_server_name",
         "_ticket_bytes",
@@ -69,6 +72,8 @@ class TlsTransport(Layer):
         self._user = ""
         self._is_step_pending = False  # a step of the handshake waits for a thread, or has one
         self._has_eof = False  # it came during that step
+        self._paced: PacedInput | None = None
+        self._has_rest = False  # of a record that is passed on in slices
         self._partial_hello = b""  # what has come of the first record, until that is whole
         self._server_name: str | None = None
         self._ticket_bytes = 0  # in `_outgoing`, which wait for the first write
@@ -78,13 +83,17 @@ class TlsTransport(Layer):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._handshakes.connections += 1
+        self._paced = paced_input_of(transport)
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
         if self._has_ended:
             return
         if self._client is not None:
-            self._read(self._client, data)
+            if self._paced is None or self._paced.sliced is None:
+                self._read(self._client, data)
+            else:
+                self._read_slices(data)
         elif self._socket is not LOST_SOCKET:
             waited_s = self._unfinished.remove(self)
             if self._tls is not None:  # before its first step, the client may have waited to be admitted
@@ -103,12 +112,19 @@ class TlsTransport(Layer):
 
     def eof_received(self) -> bool:
         """Many clients close without a close_notify."""
+        self._read_rest()
         if self._client is not None:
             self._client.eof_received()
         self._has_eof = True
         return self._is_step_pending
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        if exc is not None:
+            self._read_rest()
+        super().connection_lost(exc)
+
     def _on_lost(self) -> None:
+        self._paced = None
         self._handshakes.connections -= 1
         self._handshakes.discard(self)
 
@@ -184,8 +200,22 @@ class TlsTransport(Layer):
 
     # Bytes
 
-    def _read(self, client: asyncio.Protocol, data: bytes) -> None:
-        """Pass all that can be decrypted to the protocol, in one call."""
+    def _read_slices(self, data: bytes = b"") -> None:
+        """A record can only be decrypted as a whole. What follows a pause stays in OpenSSL's buffer for it."""
+        sliced = self._paced.sliced if self._paced is not None else None
+        while sliced is not None and self._client is not None and not (self._has_ended or self.is_closing()):
+            if not data and (self._is_paused or not self._has_rest):
+                return
+            self._read(self._client, data, sliced.slice_bytes)
+            sliced.end_slice()
+            data = b""
+
+    def _read_rest(self) -> None:
+        if self._has_rest and self._client is not None and not self._has_ended:
+            self._read(self._client, b"")
+
+    def _read(self, client: asyncio.Protocol, data: bytes, slice_bytes: int = 0) -> None:
+        """Pass all that can be decrypted to the protocol, or one slice of it, in one call."""
         tls = self._tls
         assert tls is not None, "the handshake is done"
         chunks: list[bytes] = []
@@ -193,7 +223,7 @@ class TlsTransport(Layer):
         try:
             for start in range(0, len(data) or 1, RECORD_BYTES):
                 self._incoming.write(encrypted[start : start + RECORD_BYTES])
-                has_ended = self._decrypt(tls, chunks)
+                has_ended = self._decrypt(tls, chunks, slice_bytes)
                 if has_ended:
                     break
         except ssl.SSLError as error:
@@ -212,11 +242,15 @@ class TlsTransport(Layer):
             client.eof_received()
             self.close()
 
-    def _decrypt(self, tls: ssl.SSLObject, chunks: list[bytes]) -> bool:
+    def _decrypt(self, tls: ssl.SSLObject, chunks: list[bytes], slice_bytes: int) -> bool:
         """Add what is in `_incoming` to `chunks`. Returns whether the client has sent close_notify."""
+        self._has_rest = False
         try:
             while self._incoming.pending or tls.pending():
-                chunk = tls.read(RECORD_BYTES)
+                if slice_bytes and chunks:
+                    self._has_rest = True
+                    break
+                chunk = tls.read(slice_bytes or RECORD_BYTES)
                 if not chunk:
                     return True
                 chunks.append(chunk)
@@ -260,6 +294,11 @@ class TlsTransport(Layer):
         if name in own:
             return own[name]
         return self._socket.get_extra_info(name, default)
+
+    def resume_reading(self) -> None:
+        super().resume_reading()
+        if self._has_rest:
+            asyncio.get_running_loop().call_soon(self._read_slices)
 
     def write_eof(self) -> None:
         """Send close_notify and FIN. Further input is dropped."""
