@@ -51,7 +51,7 @@ class DeadLetterJobs:
             job.withdraw()  # the next letters may have other targets
             return job.machine.dead_letters(uid)
 
-        return self._forwarder(DeadLetterForwarder, job, uid).run(job, outbox, job.defer)
+        return self._forwarder(DeadLetterForwarder, job, uid).run(job, outbox, job.defer, job.pay)
 
     def _retry(self, job: Job, key: tuple[int, int]) -> Script:
         uid, target = key
@@ -66,7 +66,7 @@ class DeadLetterJobs:
 
         if target == NO_TARGET:
             return RouteWatch(self._context, job.group, uid, waiting).run(job, pay, job.await_change)
-        return self._forwarder(TargetRetries, job, uid).aim_at(target).run(job, outbox, job.defer)
+        return self._forwarder(TargetRetries, job, uid).aim_at(target).run(job, outbox, job.defer, job.pay)
 
     def _forwarder(self, kind: type[F], job: Job, uid: int) -> F:
         return kind(

@@ -112,6 +112,7 @@ class Jobs:
         self.groups: dict[int, _GroupJobs] = {}
         self.budget = 0.0
         self._starts_left = 0
+        self._are_starts_first = False  # the running jobs have left them nothing of the last step
         self.step_signal = Signal()
         self.changed = Signal()
         self._watched_version = self._stepped_ms = -TICK_MS
@@ -138,19 +139,25 @@ class Jobs:
                     group.running[key].close()
             if not group.due:
                 del self.groups[gid]
-        for wait in list(self.step_signal.waits):
+        paused = list(self.step_signal.waits)
+        if self._are_starts_first:
+            self._start_due()
+        for wait in paused:
             if self.budget > 0:
                 wait.fire()
-        for gid in list(self.groups):
-            if (
-                self.budget > 0
-                and self._starts_left
-                and len(self.groups[gid].running) < len(self.groups[gid].due)
-            ):
-                self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
-                self._start(gid, self.groups[gid])
+        if self._are_starts_first:
+            self._are_starts_first = False
+        else:
+            self._are_starts_first = self.budget <= 0
+            self._start_due()
         if self.cached and not self.scan_positions:
             self.evict(self.kind.cached_bytes if self.groups else 0)
+
+    def _start_due(self) -> None:
+        for gid, group in list(self.groups.items()):
+            if self.budget > 0 and self._starts_left and len(group.running) < len(group.due):
+                self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
+                self._start(gid, group)
 
     @property
     def is_busy(self) -> bool:
@@ -284,9 +291,13 @@ class Job(Task):
             yield from self.wait(self._jobs.changed, UNCHANGED_MS)
         yield from self.pause()
 
-    def spend(self, share: float) -> Script:
-        """Pay for work that is done, and pause if that uses up the budget."""
+    def pay(self, share: float) -> None:
+        """Take work that is done off the budget of this step."""
         self._jobs.budget -= share
+
+    def spend(self, share: float) -> Script:
+        """Like `pay`, and pause if that uses up the budget."""
+        self.pay(share)
         if self._jobs.budget <= 0:
             yield from self.pause()
 

@@ -46,6 +46,20 @@ def test_jobs_share_the_budget_of_a_step() -> None:
     assert [scene.step() for _ in range(3)] == [[10, 11], [20, 21], []]
 
 
+def test_job_that_takes_each_budget_keeps_no_other_from_starting() -> None:
+    def work(job: Job, key: str) -> Script:
+        while True:
+            served.append(key)
+            yield from job.spend(1.0)
+
+    served: list[str] = []
+    machine: Any = SimpleNamespace(due=["first", "second"])
+    leader = LoneLeader(JobKind(lambda machine: machine.due, work, None, lambda: 1), Scene()._read)
+    for _ in range(5):
+        leader.step(machine)
+    assert served == ["first", "first", "second", "first", "second"]
+
+
 def test_job_that_waits_for_a_repair_holds_up_no_other() -> None:
     scene = Scene(10, 20)
     scene.damaged = {10}

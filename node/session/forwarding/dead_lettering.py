@@ -49,6 +49,10 @@ IN_FLIGHT_BYTES_MAX = 4 << 20
 """Most bytes of dead letters of a queue in flight."""
 PROPERTIES_WEIGHT = 8
 """A byte of properties counts so many times for that bound, because it is decoded and encoded again."""
+STEP_WORK_MAX = 600
+"""What the forwarders of a node do in one step together, counted in letters that are like the one before."""
+UNLIKE_LETTER_WORK: Final = 5
+"""Any other letter takes so much more work, because it needs a template or a batch of its own."""
 RETRY_MS = 1000
 """Retry interval for a letter that can neither go nor be set aside."""
 LONG_AWAY_MS = 60_000
@@ -202,11 +206,21 @@ class DeadLetterForwarder:
         )
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
         self._last_unroutable_seq = 0  # the last of a run that has found no queue
+        self._work = 0  # of the present `forward`
         self._cache = cache
         self._router = DeadLetterRouter(context, uid, cache)
 
-    def run(self, task: Task, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
-        """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
+    def run(
+        self,
+        task: Task,
+        outbox: Callable[[], Outbox],
+        next_turn: Callable[[], Script],
+        pay: Callable[[float], None],
+    ) -> Script:
+        """It goes on until it is closed. The replies to the batches that are in flight then no longer matter.
+
+        `pay` gets the share of a step that it has used.
+        """
         sync = self._context.metadata_sync
         try:
             while True:
@@ -215,7 +229,9 @@ class DeadLetterForwarder:
                 elif not sync.need():
                     yield from sync.await_current(task)
                 else:
+                    self._work = 1  # it takes some to find that nothing can go
                     self.forward(outbox())
+                    pay(self._work / STEP_WORK_MAX)
                     if self._last_unroutable_seq > self._synced_through_seq:
                         # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
                         yield from task.barrier()
@@ -308,6 +324,7 @@ class DeadLetterForwarder:
         batch: DeadLetterBatch | None = None
         trace_flags = self._trace_flags_of(dead_letter)
         move = Move(self._last_number())
+        previous: DeadLetterTemplate | None = None
         while number < min(end, stop) and not self._is_full(batch):
             try:
                 prepared, packed, body_bytes, offset = self._router.prepare(
@@ -316,7 +333,8 @@ class DeadLetterForwarder:
                 route = self._route(record, dead_letter, prepared, body_bytes)
             except NoPlanYet:  # the next tick tries again
                 break
-            fate = None
+            self._work += 1 if prepared is previous else 1 + UNLIKE_LETTER_WORK
+            fate, previous = None, prepared
             if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
                 self._last_unroutable_seq = first + count - 1
                 break
@@ -445,10 +463,9 @@ class DeadLetterForwarder:
         return all(node.is_empty(each.group, each.uid) for each in plan.records)
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
-        return (
-            self._sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
-            >= IN_FLIGHT_BYTES_MAX
-        )
+        """Whether the bytes in flight or the work of this step allow no further letter."""
+        size_bytes = self._sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
+        return size_bytes >= IN_FLIGHT_BYTES_MAX or self._work > STEP_WORK_MAX
 
     def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
         if batch is not None:

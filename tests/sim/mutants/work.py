@@ -65,6 +65,7 @@ def dead_letters_of_a_queue_are_sent_in_one_step(patch: Patch) -> None:
     def forward(*arguments: Any) -> None:
         with patch.context() as unbounded:
             unbounded.setattr(dead_lettering, "IN_FLIGHT_MAX", 1 << 30)
+            unbounded.setattr(dead_lettering, "STEP_WORK_MAX", 1 << 30)
             original(*arguments)
 
     patch.setattr(dead_lettering.DeadLetterForwarder, "forward", forward)
