@@ -195,12 +195,14 @@ class Deliver(NamedTuple):
     Args:
         is_late: the messages were ready earlier, but had to wait until the group applied the acks of this consumer.
         is_ordered: each holds a key, a unique id or a part of a limit, so acks must not be batched.
+        joined_runs: how many more runs than slices these are. Neighbours with other expiry times or keys share a slice.
     """
 
     consumer: int
     slices: list[Slice]
     is_late: bool = False
     is_ordered: bool = False
+    joined_runs: int = 0
 
 
 class DeliverMany(NamedTuple):

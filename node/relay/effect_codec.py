@@ -61,6 +61,8 @@ QUEUE_STATE_WITH_DELAYED = 22
 MESSAGES_SENT = 23
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
+JOINED_RUNS_SHIFT: Final = 8
+"""That count stands above the flags, where release 1.2 ignores it."""
 REJECTIONS: Final = tuple(Rejection)
 
 ReadInteger = Callable[[], int]
@@ -78,12 +80,9 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
             if kind is Reply:
                 _encode_reply(effect.request_id, effect.value, numbers, slices, blobs)
             elif kind is Deliver:
-                numbers += (
-                    DELIVER,
-                    effect.consumer,
-                    effect.is_late * IS_LATE | effect.is_ordered * IS_ORDERED,
-                    len(effect.slices),
-                )
+                flags = effect.is_late * IS_LATE | effect.is_ordered * IS_ORDERED
+                flags |= effect.joined_runs << JOINED_RUNS_SHIFT
+                numbers += (DELIVER, effect.consumer, flags, len(effect.slices))
                 _encode_slices(effect.slices, numbers)
                 slices += effect.slices
             elif kind is DeliverMany:
@@ -169,7 +168,8 @@ def _decode_slices(take: ReadInteger) -> list[Slice]:
 
 def _decode_deliver(take: ReadInteger) -> Deliver:
     consumer, flags = take(), take()
-    return Deliver(consumer, _decode_slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
+    is_late, is_ordered = bool(flags & IS_LATE), bool(flags & IS_ORDERED)
+    return Deliver(consumer, _decode_slices(take), is_late, is_ordered, flags >> JOINED_RUNS_SHIFT)
 
 
 def _decode_deliver_many(take: ReadInteger) -> DeliverMany:

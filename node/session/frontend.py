@@ -549,6 +549,8 @@ class Frontend:
                     if consumer is not None:
                         fed[consumer] = None
                         consumer.is_ordered = effect.is_ordered  # type: ignore[attr-defined]
+                        if effect.joined_runs:  # type: ignore[attr-defined]
+                            consumer.note_joined_runs(effect.joined_runs)  # type: ignore[attr-defined]
                         consumer.deliver(effect.slices, is_late=effect.is_late)  # type: ignore[attr-defined]
                 elif kind is DeliverMany:
                     self._fanouts.assign(group, effect)  # type: ignore[arg-type]

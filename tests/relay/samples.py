@@ -40,7 +40,7 @@ EFFECTS = [
     Reply(6, GetResult(FIRST, 9, (SECOND,))),
     *[Reply(7, rejection) for rejection in Rejection],
     Deliver(8, [FIRST, SECOND], is_late=True),
-    Deliver(8, [FIRST], is_ordered=True),
+    Deliver(8, [FIRST], is_ordered=True, joined_runs=3),
     DeliverMany([8, 9], [1, 70], [FIRST]),
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),

@@ -78,6 +78,7 @@ class EffectBuffer:
         items: for the local node.
         others: for the nodes in `relayed`.
         deliveries: by consumer, the slices of its `Deliver`, unless a `DeliverMany` has followed that.
+        joined_runs: by consumer, what `report_joined_runs` has yet to put into its `Deliver`.
         delivery_times: by reader, the times of its `DeliveryTimes`.
         delivered: the messages for the consumers of all nodes since `QueueMachine.take_traffic`.
         late: ready messages had to wait until this consumer settled others.
@@ -91,6 +92,7 @@ class EffectBuffer:
         self.items: list[QueueEffect] = []
         self.others: dict[int, list[QueueEffect]] = {}
         self.deliveries: dict[ConsumerKey, list[Slice]] = {}
+        self.joined_runs: dict[ConsumerKey, int] = {}
         self.delivery_times: dict[ConsumerKey, list[tuple[int, int]]] = {}
         self.delivered = new_counts()
         self.now = self.version = 0
@@ -156,7 +158,7 @@ class EffectBuffer:
         slices = self.deliveries[key] = [piece]
         is_ending = consumer.timeout_ms > 0 and is_near_timeout(consumer, self.now)
         effects.append(
-            _new_tuple(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered))
+            _new_tuple(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered, 0))
         )
         if is_ending and consumer.read_ahead:
             effects.append(Recall(number, needs_reply=True))
@@ -173,10 +175,22 @@ class EffectBuffer:
         if is_plain:
             self.delivered[key[0]][uid] += consumer.next_id - first_id
             if key in self.deliveries:
-                _extend_slices(self.deliveries[key], runs[1:])
+                self.note_joined_runs(consumer, _extend_slices(self.deliveries[key], runs[1:]))
             for run in runs[1:] if uid in self.observer.traced else ():
                 self.observer.assigned(consumer, run, first_id)
                 first_id += run[COUNT]
+
+    def note_joined_runs(self, consumer: Consumer, count: int) -> None:
+        """So many runs that a consumer is given share the slice of the run before them."""
+        self.joined_runs[consumer.key] = self.joined_runs.get(consumer.key, 0) + count
+
+    def report_joined_runs(self) -> None:
+        """Call this at the end of an entry. A consumer's node charges for each run, and sees only slices."""
+        counts, self.joined_runs = self.joined_runs, {}
+        for origin, effects in ((self.local_node, self.items), *self.others.items()):
+            for at, effect in enumerate(effects):
+                if type(effect) is Deliver and (count := counts.pop((origin, effect.consumer), 0)):
+                    effects[at] = _new_tuple(Deliver, (*effect[:-1], count))
 
     def deliver_many(self, node: int, consumers: list[Consumer], slices: list[Slice], count: int) -> None:
         """These consumers of a node have just been given the same `count` messages, none of which is followed."""
@@ -208,8 +222,9 @@ class EffectBuffer:
             self.add(origin, Recall(number, needs_reply, is_all))
 
 
-def _extend_slices(slices: list[Slice], runs: list[Run]) -> None:
-    """Add runs that were never delivered, as the last slice was not."""
+def _extend_slices(slices: list[Slice], runs: list[Run]) -> int:
+    """Add runs that were never delivered, as the last slice was not. Returns how many have joined a slice."""
+    unjoined_count = len(slices) + len(runs)
     index, offset, first, count, first_id = slices.pop()[:5]
     for run in runs:
         if run[FIRST] == first + count and run[LOG_INDEX] == index and run[OFFSET] == offset:
@@ -219,3 +234,4 @@ def _extend_slices(slices: list[Slice], runs: list[Run]) -> None:
             first_id += count
             index, offset, first, count, _, _, _ = run
     slices += (_new_tuple(Slice, (index, offset, first, count, first_id, None)),)
+    return unjoined_count - len(slices)

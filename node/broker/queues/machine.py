@@ -265,6 +265,8 @@ class QueueMachine:
         )
         for part in self._parts:
             self.has_leader_tasks |= part.has_leader_tasks
+        if engine.effects.joined_runs:
+            engine.effects.report_joined_runs()
         effects, engine.effects.items = engine.effects.items, []
         if engine.effects.others:
             effects.append(RelayedEffects(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out

@@ -324,6 +324,7 @@ class ClientConsumer:
         "_ack_rate",
         "_batched_acks",
         "_consumers",
+        "_joined_runs",
         "_low_water",
         "_oversized_delivery_id",
         "_pending_rewinds",
@@ -381,6 +382,7 @@ class ClientConsumer:
         self.cap = UNLIMITED
         self._oversized_delivery_id = 0  # of a delivery that is too large for any portion
         self._runs = 0  # it held no more at the last `take_run_growth`
+        self._joined_runs = 0  # its read-ahead has at most so many more runs than slices
         self.unacked = 0
         self.is_ordered = self.may_be_scheduled = False
         self.read_ahead = ReadAheadBuffer()
@@ -431,8 +433,15 @@ class ClientConsumer:
     def take_run_growth(self) -> int:
         """By how many runs what it holds has grown since the last call, at most. It is negative if that has shrunk."""
         before, buffer = self._runs, self.read_ahead
-        self._runs, buffer.added = min(before + buffer.added, self.unacked + buffer.slice_count), 0
+        self._joined_runs = min(self._joined_runs, buffer.count)
+        runs_max = self.unacked + buffer.slice_count + self._joined_runs
+        self._runs, buffer.added = min(before + buffer.added, runs_max), 0
         return self._runs - before
+
+    def note_joined_runs(self, count: int) -> None:
+        """The next slices stand for so many more runs; see `Deliver`."""
+        self.read_ahead.added += count
+        self._joined_runs += count
 
     # From the group to the client
 
@@ -673,7 +682,11 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self.depth or not self.unacked) and self.read_ahead.count <= REWOUND_MESSAGES_MAX:
+        if not is_returned:
+            return
+        # They come back as new runs, which share less with their neighbours. So they are charged again.
+        self._runs = max(self._runs - count, 0)
+        if (self.depth or not self.unacked) and self.read_ahead.count <= REWOUND_MESSAGES_MAX:
             if self.may_be_scheduled and not self.depth and self.has_rate_limit:
                 return
             # The next message must be the returned one, and not one that was read ahead.

@@ -82,7 +82,7 @@ class ReadAheadBuffer:
     def __init__(self) -> None:
         self.count = 0
         self.shared: SharedSlices | None = None
-        self.added = 0  # slices, since its owner last took the number
+        self.added = 0  # runs, since its owner last took the number
         self.slices: list[Slice] | deque[Slice] = []
         self.end_id = 1  # the delivery id after the last one that came
         self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import windows
 from node.session.flow_control.charges import ASSIGNED_RUN
@@ -13,7 +14,7 @@ from node.session.flow_control.memory_guard import (
     UNMEASURED_TICKS,
     Room,
 )
-from tests.session.client import Client
+from tests.session.client import Client, content
 from tests.session.delivery.stream_clients import offsets, reader, writer
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -184,6 +185,20 @@ def test_consumer_of_a_queue_stops_growing_when_the_room_ends(
     _publish(broker, other, 100)
     assert _held(broker) <= RESERVE_BYTES // ASSIGNED_RUN.size_bytes
     assert ready_count(other) == 100 - _held(broker)
+
+
+@pytest.mark.parametrize("cluster", [Loopback, RemoteShards])
+@pytest.mark.parametrize("arguments", [{}, {"x-fair-by": "header:tenant"}], ids=["expiry times", "keys"])
+def test_runs_that_share_a_slice_each_take_room(cluster: type[Loopback], arguments: dict[str, Any]) -> None:
+    broker = cluster()
+    consumer, publisher = broker.connect().login().open(), broker.connect().login().open()
+    consumer.send(1, m.QueueDeclare(queue="q", durable=True, arguments=arguments), m.BasicConsume(queue="q"))
+    _room_for(broker, 100)
+    unlike = [BasicProperties(headers={"tenant": n}, expiration=str(60_000 + n)) for n in range(50)]
+    for _ in range(10):
+        publisher.write(b"".join([content(1, "q", b"m", properties=each) for each in unlike]))
+        broker.tick(50)
+    assert 0 < _held(broker) <= 100 + len(unlike)
 
 
 def test_usual_prefetch_stays_whole_during_an_alarm() -> None:

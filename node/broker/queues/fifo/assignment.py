@@ -10,6 +10,7 @@ together all the same, as adjacent runs (`Lane.adjacent_count`).
 
 from collections.abc import Callable
 
+from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.read_ahead import EXPIRY_MS_MIN, may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.lane import Lane
@@ -28,6 +29,7 @@ def assign(
     *,
     allow_read_ahead: bool,
     joins_adjacent: bool,
+    effects: EffectBuffer,
 ) -> int:
     """Give ready messages to consumers until one of both runs out. Returns the number of runs given.
 
@@ -37,6 +39,7 @@ def assign(
         now: time of the entry. Messages that have expired by then are discarded.
         assigned: called once for each slice, in order.
         joins_adjacent: the group is at `Behaviour.RELEASE_0_5`.
+        effects: is told of the runs that share a slice.
     """
     slice_count = 0
     with_credit, with_read_ahead_credit = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit
@@ -69,6 +72,7 @@ def assign(
                 runs = queue.take_adjacent(lane, count)
                 run, first_id = first_part(runs[0], count), consumer.hold_all(runs)
                 slice_count += len(runs)
+                effects.note_joined_runs(consumer, len(runs) - 1)
             else:
                 run = queue.take_from(lane, count)
                 first_id = consumer.hold(run)

@@ -96,6 +96,7 @@ class FifoKind(ReplayableKind):
                     deliver if queue.unique_ids is None else partial(deliver, is_ordered=True),
                     allow_read_ahead=allow_read_ahead and read_ahead.is_worthwhile(queue, queue.ready_count),
                     joins_adjacent=engine.version >= Behaviour.RELEASE_0_5,
+                    effects=engine.effects,
                 )
         if (
             consumers.reading_ahead

@@ -41,7 +41,15 @@ def serve(queue: Queue, replay: Replay, engine: Engine, *, allow_read_ahead: boo
             top = queue.top()
             # With more slices, other messages could overtake the replay.
             ahead = max(len(top.returned) - (behind if top is lane else 0), 1)
-            given = assign(queue, ahead, now, assigned, allow_read_ahead=reads_ahead, joins_adjacent=True)
+            given = assign(
+                queue,
+                ahead,
+                now,
+                assigned,
+                allow_read_ahead=reads_ahead,
+                joins_adjacent=True,
+                effects=engine.effects,
+            )
             if not given:
                 return
             engine.slices_left -= given
