@@ -10,6 +10,8 @@ import tracemalloc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import compress
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, NamedTuple
 from unittest import mock
@@ -18,6 +20,7 @@ from cluster.interfaces import GroupWrite
 from node.control.observations import ObservationReader
 from node.management.view.node import NodeView
 from tests.counting import Work, counted
+from tests.leftovers import freeze_heap
 from tests.multiplying.memory_scene import Scene, ledger_of_charges, tracing
 from tests.multiplying.work import TURN_LINES_MAX
 from tests.node.parts import host_of
@@ -30,7 +33,7 @@ QUIET_TICKS = 3
 TICKS_MAX = 20_000
 _CLOSE_FRAME = re.compile(rb"(?:^|\xce)\x01.{6}\x00(?:\x0a\x00\x32|\x14\x00\x28)", re.DOTALL)
 """connection.close or channel.close."""
-_NOT_THE_NODE = (str(Path(__file__).parents[1]), tracemalloc.__file__, "<frozen importlib")
+_NOT_THE_NODE = (str(Path(__file__).parents[1]), tracemalloc.__file__, mock.__file__, "<frozen importlib")
 
 
 class Cost(NamedTuple):
@@ -60,6 +63,7 @@ class MeteredNode(Scene):
         self.lines_max = int(TURN_LINES_MAX * scale)
         self._turn = self._longest = Work()
         self._is_counting = False
+        self._saved_bytes = 0  # what it used when the last event had ended
         host_of(self.core).budget._clock_ns = lambda: int(self._turn.lines * LINE_NS / scale)
         for name in ("flush", "tick", "persisted"):
             self._count_calls(self.core, name)
@@ -73,7 +77,7 @@ class MeteredNode(Scene):
     def client(self) -> Client:
         """It drops what it gets, which must be no error."""
         client = self.here.client()
-        client.feed = _check_for_errors
+        client.feed, client.is_paused = _check_for_errors, False
         return client
 
     def _count_calls(self, owner: object, name: str) -> None:
@@ -100,24 +104,26 @@ class MeteredNode(Scene):
     @contextmanager
     def measuring(self) -> Iterator[None]:
         """Around all events, so that what one frees of an earlier one counts. Notes of losses have their own bound."""
+        self.checkpoint()
+        freeze_heap()
         with tracing(), mock.patch.object(ObservationReader, "read", _forget_observations):
+            self._saved_bytes = self._used_bytes()
             yield
 
     @contextmanager
-    def event(self, name: str) -> Iterator[None]:
-        """Measure the block, all the work that it causes, and the next checkpoint."""
-        self.checkpoint()
-        before_bytes, spare_bytes = self._used_bytes(), self._view.spare_bytes()
+    def event(self, name: str, allowed_bytes: int = 0) -> Iterator[None]:
+        """Measure the block, all the work that it causes, and the next checkpoint. `allowed_bytes` need no charge."""
+        before_bytes, spare_bytes = self._saved_bytes, self._view.spare_bytes()
         self._longest, self._is_counting = Work(), True
         with ledger_of_charges() as ledger:
             yield
             self.rest()
             unsaved_bytes = self._used_bytes()
             self.checkpoint()
-        self._is_counting = False
-        grown_bytes = max(unsaved_bytes, self._used_bytes()) - before_bytes
-        longest = self._longest
-        self.costs.append(Cost(name, grown_bytes, ledger.total() + spare_bytes, longest.lines, longest.place))
+        self._is_counting, self._saved_bytes = False, self._used_bytes()
+        grown_bytes = max(unsaved_bytes, self._saved_bytes) - before_bytes
+        admitted_bytes = ledger.total() + spare_bytes + allowed_bytes
+        self.costs.append(Cost(name, grown_bytes, admitted_bytes, self._longest.lines, self._longest.place))
 
     def _used_bytes(self) -> int:
         """With all that the node keeps free."""
@@ -158,7 +164,10 @@ class MeteredNode(Scene):
 
 
 class RehearsalNode(MeteredNode):
-    """It measures nothing. A story on it makes the process import and cache what only the first run would."""
+    """It measures nothing. A story on it makes the process import and cache what only the first run would.
+
+    That includes the table of lines which Python builds for each function that it traces.
+    """
 
     def __init__(self) -> None:
         super().__init__(scale=1)
@@ -168,7 +177,8 @@ class RehearsalNode(MeteredNode):
         yield
 
     @contextmanager
-    def event(self, name: str) -> Iterator[None]:
+    def event(self, name: str, allowed_bytes: int = 0) -> Iterator[None]:
+        self._is_counting = True
         yield
         self.rest()
         self.checkpoint()
@@ -184,13 +194,15 @@ def _check_for_errors(chunks: list[bytes]) -> None:
 
 
 def _copy_of(write: GroupWrite) -> GroupWrite:
-    """The simulated disk must not keep the node's objects alive."""
+    """The simulated disk must not keep the node's objects alive. No node here starts again, so it needs no rows."""
     entries = [pickle.loads(pickle.dumps(entry)) for entry in write.entries]
-    return replace(write, entries=entries, checkpoint_rows=pickle.loads(pickle.dumps(write.checkpoint_rows)))
+    return replace(write, entries=entries, checkpoint_rows=[])
 
 
 def _traced_bytes() -> int:
-    """Without what the clients and the disk have allocated."""
+    """Without what the clients and the disk have allocated. `Snapshot.statistics` would take ten times as long."""
     gc.collect()
-    by_file = tracemalloc.take_snapshot().statistics("filename")
-    return sum([each.size for each in by_file if not each.traceback[0].filename.startswith(_NOT_THE_NODE)])
+    traces = tracemalloc._get_traces()
+    places = list(map(itemgetter(2), traces))
+    of_node = {place for place in set(places) if not place[0][0].startswith(_NOT_THE_NODE)}
+    return sum(compress(map(itemgetter(1), traces), map(of_node.__contains__, places)))

@@ -21,10 +21,11 @@ from node.broker.queues.kind import EndedKind, Kind
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.state import consumer
 from node.control import jobs, reconciler, settings_admission
+from node.control.exclusive_backlogs import ExclusiveBacklogs
+from node.session.delivery.consumer import ClientConsumer
 from node.session.forwarding import dead_lettering
 from node.session.publishing import router
 from node.session.topology import queue_creation
-from tests.leftovers import freeze_heap
 from tests.multiplying import stories
 from tests.multiplying.memory_table import QUEUES
 from tests.multiplying.metered_node import MeteredNode, RehearsalNode
@@ -58,18 +59,12 @@ CASES: dict[str, tuple[Any, ...]] = {
     **{f"policy: {name}": (stories.policy_on_many_queues, each) for name, each in DEFINITIONS.items()},
     "many policies": (stories.many_policies,),
     "many hashes": (stories.many_hashes,),
+    "dead letters of one timer": (stories.dead_letters_of_one_timer,),
+    "move": (stories.move,),
+    "stalled subscriber": (stories.stalled_subscriber,),
     **{f"long: {name}": (stories.life_of_a_long_queue, QUEUES[name]) for name in ("queue", "ordered queue")},
 }
 SAMPLE = ("first use: fair queue with rates", "life: queue", "policy: fair queue with rates")
-KNOWN_FAULTS = {
-    "long: queue": "a consumer without a prefetch: it grew",
-    "long: ordered queue": "a nack of all: it grew",
-}
-"""Only the next measurement of memory stops these.
-
-Neighbours with different expiry times are runs of their own, of 260 bytes each, but one slice is charged for them all.
-And a returned message takes 140 bytes for its count, which nothing charges if its consumer gets it again.
-"""
 
 
 def faults_of(case: str, monkeypatch: pytest.MonkeyPatch, *, is_full: bool = False) -> list[str]:
@@ -79,7 +74,6 @@ def faults_of(case: str, monkeypatch: pytest.MonkeyPatch, *, is_full: bool = Fal
     count = full if is_full else quick
     story(RehearsalNode(), REHEARSED_COUNT, *arguments)
     shrink_batches(monkeypatch, full // count)
-    freeze_heap()
     node = MeteredNode(count / full)
     story(node, count, *arguments)
     faults = []
@@ -94,15 +88,6 @@ def faults_of(case: str, monkeypatch: pytest.MonkeyPatch, *, is_full: bool = Fal
     return faults
 
 
-def check(case: str, faults: list[str]) -> None:
-    """A known fault is a strict xfail that hides no other fault of its case."""
-    known = [fault for fault in faults if case in KNOWN_FAULTS and fault.startswith(KNOWN_FAULTS[case])]
-    assert faults == known
-    if case in KNOWN_FAULTS:
-        assert known, "it is cured, so remove it from KNOWN_FAULTS"
-        pytest.xfail(known[0])
-
-
 def shrink_batches(monkeypatch: pytest.MonkeyPatch, divisor: int) -> None:
     """A smaller test has a smaller budget, so what the product does in one go must shrink too."""
     monkeypatch.setattr(steps, "EFFECT_NS", steps.EFFECT_NS * divisor)
@@ -115,6 +100,7 @@ def shrink_batches(monkeypatch: pytest.MonkeyPatch, divisor: int) -> None:
         (consumer, "PORTION_RUNS"),
         (jobs, "STARTS_PER_STEP_MAX"),
         (dead_lettering, "IN_FLIGHT_MAX"),
+        (dead_lettering, "STEP_WORK_MAX"),
         (router, "CREATIONS_PER_TURN_MAX"),
         (reconciler, "EXAMINED_MAX"),
         (reconciler, "SYNCS_PER_TICK_MAX"),
@@ -127,14 +113,14 @@ def shrink_batches(monkeypatch: pytest.MonkeyPatch, divisor: int) -> None:
 
 @pytest.mark.parametrize("case", sweep(CASES, sample=SAMPLE))
 def test_events_keep_their_budgets(case: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    check(case, faults_of(case, monkeypatch))
+    assert faults_of(case, monkeypatch) == []
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
 @pytest.mark.parametrize("case", CASES)
 def test_events_keep_their_budgets_at_the_full_size(case: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    check(case, faults_of(case, monkeypatch, is_full=True))
+    assert faults_of(case, monkeypatch, is_full=True) == []
 
 
 def test_each_kind_of_queue_is_measured() -> None:
@@ -179,6 +165,29 @@ def topic_is_matched_word_by_word(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TopicTrie, "reached", lambda trie, key: trie.match_within_limit(key, 1 << 30))
 
 
+def exclusive_queues_hold_nobody_up(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ExclusiveBacklogs, "review", lambda _: None)
+
+
+def joined_runs_are_free(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ClientConsumer, "note_joined_runs", lambda *_: None)
+
+
+def returned_runs_are_free(patch: pytest.MonkeyPatch) -> None:
+    settled = ClientConsumer.settled
+
+    def keep_charged_runs(consumer: ClientConsumer, count: int, *, is_returned: bool) -> None:
+        runs = consumer._runs
+        settled(consumer, count, is_returned=is_returned)
+        consumer._runs = runs
+
+    patch.setattr(ClientConsumer, "settled", keep_charged_runs)
+
+
+def dead_letters_take_no_budget(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(dead_lettering, "STEP_WORK_MAX", 1 << 40)
+
+
 MUTANTS = {
     first_use_is_free: ("first use: queue", "the first use: it grew"),
     creation_in_the_background_is_free: ("life: queue", "the creation in the background: it grew"),
@@ -187,6 +196,10 @@ MUTANTS = {
     each_queue_is_matched_with_each_policy: ("many policies", "a policy for no queue, and a message: a turn"),
     topic_is_matched_word_by_word: ("many hashes", "a message with a long key: a turn"),
     deliveries_leave_at_once: ("long: queue", "the end of the connection: a turn"),
+    exclusive_queues_hold_nobody_up: ("stalled subscriber", "the backlog: it grew"),
+    joined_runs_are_free: ("long: queue", "a consumer without a prefetch: it grew"),
+    returned_runs_are_free: ("long: ordered queue", "a nack of all: it grew"),
+    dead_letters_take_no_budget: ("dead letters of one timer", "the expiry: a turn"),
 }
 
 
