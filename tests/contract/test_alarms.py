@@ -6,10 +6,12 @@ from cluster.replication.envelope import Health
 from node.broker.metadata import changes
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.queues import commands
+from node.net.sliced_input import SLICE_BYTES
 from node.session.flow_control import backpressure, charges
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_permissions
 from tests.contract.client import DONE, REFUSED, WAITING
+from tests.contract.driver import Message
 from tests.contract.situations import RESERVE_BYTES, set_alarm
 
 pytestmark = pytest.mark.rotates("dialect", 2)
@@ -151,3 +153,17 @@ def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_lef
     frontend.set_headroom(UNMEASURED_ROOM, [])
     broker.wait()
     assert len(subscriber.messages) == 90
+
+
+@pytest.mark.each_choice
+def test_first_slice_holds_a_publisher_before_the_turn_ends(broker: Broker) -> None:
+    """So the listener reads no second one."""
+    publisher = broker.client()
+    publisher.publish()
+    set_alarm(broker, Health.LOW_ON_MEMORY)
+    for _ in range(50):
+        publisher.driver.publish(Message("t", b"x"), is_confirmed=True)
+    frontend = broker.cores[1].frontend
+    conn = frontend.sessions()[-1].conn
+    frontend.receive(conn, publisher.driver.data_to_send()[:SLICE_BYTES])
+    assert frontend.is_held(conn)

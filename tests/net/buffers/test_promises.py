@@ -8,7 +8,7 @@ from node.net.buffers import kernel
 from node.net.buffers.kernel import BASE_BYTES
 from node.net.buffers.socket_buffers import TURN_BYTES_MAX
 from node.session.interfaces import PauseReading, ResumeReading
-from tests.net.buffers.test_budget import POOL_BYTES, Site, connected
+from tests.net.buffers.site import POOL_BYTES, Site, connected
 from tests.net.loops import run, until
 
 pytestmark = pytest.mark.skipif(not kernel.limits().can_unlock, reason="it needs Linux 5.14")
