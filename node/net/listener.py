@@ -1,5 +1,6 @@
 """The listener accepts the sockets of clients, numbers them, and executes the frontend's outputs on them."""
 
+import asyncio
 import logging
 import socket
 from collections.abc import Callable, Sequence
@@ -50,6 +51,8 @@ from node.session.interfaces import (
 
 logger = logging.getLogger(__name__)
 
+TURN_READ_S_MAX = 0.25
+"""Once it has read clients for so long, a node turns to its peers and its timers. To pause all takes a while, too."""
 OVERFULL_PAUSE_S = 0.05
 """A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
 OVERDRAFT_PER_PAUSE_BYTES = 4 << 20
@@ -117,7 +120,8 @@ class Listener:
         self._slow_readers: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._closed_ports: WeakValueDictionary[int, SessionFactory] = WeakValueDictionary()  # by `id`
         self._last_conn_id = 0
-        self._read_bytes = 0  # since the last look at the node's bound
+        self._read_bytes = 0  # since the last look at the node's bounds
+        self._reads_began_s: float | None = None  # the first such look in this turn of the event loop
         self._refused_client_log = RejectionLog("clients")
         self._refused_request_log = RejectionLog("requests")
         self._oversized_log = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
@@ -125,7 +129,7 @@ class Listener:
         self.pacer = pacer = pacer or Pacer()
         self.buffers = buffers or SocketBudget()
         admission = LoginAdmission(pacer, overload or Overload(), frontend)
-        self._pacing = Pacing(pacer, admission, self.buffers, Slicing(self._end_slice))
+        self._pacing = Pacing(pacer, admission, self.buffers, Slicing(self._awaited_bytes))
         self._acceptor = Acceptor(self._refused_client_log, pacer, lambda: frontend.is_cut_off)
         self._proxies = TrustedProxies(proxies, self._refused_client_log)
         frontend.watch_sockets(self._client_backlog, self._has_pending_input, self._follow_alarm)
@@ -210,23 +214,33 @@ class Listener:
         if read_s > self._lease_check_due_s:
             self.check_lease(read_s)
         self._frontend.receive(conn, data)
+        # While over 1,024 sockets are readable, libuv goes round them up to 48 times before the next turn.
+        if self._frontend.is_held(conn) and (client := self._sockets.get(conn)) is not None:
+            client.pause_reading()
         self._read_bytes += len(data)
         if self._read_bytes >= READ_BYTES_MAX:
             self._read_bytes = 0
-            if (overdraft_bytes := self._frontend.overdraft_bytes) > 0:
-                self._pause_all(conn, overdraft_bytes)
+            self._check_bounds(conn, read_s)
         self._schedule_turn()
 
-    def _pause_all(self, last_read: int, overdraft_bytes: int) -> None:
-        """Back-pressure stops a publisher only after a read, and one read of each of thousands is more than a node has.
+    def _check_bounds(self, last_read: int, read_s: float) -> None:
+        """Back-pressure stops a publisher only after a read. One read of each of thousands is too much, and too long."""
+        if self._reads_began_s is None:
+            self._reads_began_s = read_s
+            asyncio.get_running_loop().call_soon(self._end_reads)
+        if (overdraft_bytes := self._frontend.overdraft_bytes) > 0:
+            pauses = min(1 + overdraft_bytes // OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSES_MAX)
+            self._pause_all(last_read, OVERFULL_PAUSE_S, beyond_share_s=OVERFULL_PAUSE_S * pauses)
+        elif read_s - self._reads_began_s > TURN_READ_S_MAX:
+            self._pause_all(last_read, 0.0, beyond_share_s=0.0)
 
-        The sockets resume in the order of their pauses, so those after `last_read` are read first.
-        """
-        pauses = min(1 + overdraft_bytes // OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSES_MAX)
+    def _end_reads(self) -> None:
+        self._reads_began_s = None
+
+    def _pause_all(self, last_read: int, pause_s: float, *, beyond_share_s: float) -> None:
+        """The sockets resume in the order of their pauses, so those after `last_read` are read first."""
         for client in sorted(self._sockets.values(), key=lambda client: client.conn <= last_read):
-            client.pause_for(
-                OVERFULL_PAUSE_S * (1 if self._frontend.is_within_share(client.conn) else pauses)
-            )
+            client.pause_for(pause_s if self._frontend.is_within_share(client.conn) else beyond_share_s)
 
     def _follow_alarm(self, *, is_on: bool) -> None:
         """Clients that connect during the alarm need no slices, because they share an allowance (backpressure.py)."""
@@ -236,10 +250,8 @@ class Listener:
                 if (paced := client.paced_input) is not None:
                     self.pacer.run(paced.begin_slices)
 
-    def _end_slice(self, conn: int) -> int:
-        """The event loop would read on until the turn's end. Returns what is missing of the client's message."""
-        if self._frontend.is_held(conn) and (client := self._sockets.get(conn)) is not None:
-            client.pause_reading()
+    def _awaited_bytes(self, conn: int) -> int:
+        """What is missing of the client's message."""
         return self._frontend.awaited_bytes(conn) if self._frontend.is_connected(conn) else SLICE_BYTES_MAX
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:

@@ -22,7 +22,7 @@ class Slicing:
     """What the sockets of a node share.
 
     Args:
-        awaited_bytes: what is missing of the message that a connection has begun. It pauses one that must wait.
+        awaited_bytes: what is missing of the message that a connection has begun.
     """
 
     __slots__ = ("_awaited_bytes", "buffer", "is_on")

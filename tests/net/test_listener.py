@@ -17,7 +17,7 @@ from node.errors import InternalError
 from node.net import acceptor
 from node.net.buffers import kernel
 from node.net.client_socket import READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES, ClientSocket
-from node.net.listener import OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSE_S
+from node.net.listener import OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSE_S, TURN_READ_S_MAX
 from node.net.sockets import listen
 from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.interfaces import (
@@ -332,6 +332,39 @@ async def _user_beyond_its_share_pauses_longer_the_fuller_the_node_is() -> None:
         server.listener.close()
 
 
+async def _hold_takes_effect_before_the_next_turn() -> None:
+    """With over 1,024 readable sockets, the event loop would read a held client 48 times more."""
+    server = Server()
+    server.frontend.holds_publishers = True
+    await server.start([server.socket])
+    with socket.create_connection(("127.0.0.1", server.port)) as client:
+        client.sendall(b"publish")
+        await server.until(lambda: bool(server.frontend.received))
+        client.sendall(b" more")
+        await server.until(lambda: server.frontend.has_unread(1) or len(server.frontend.received) > 7)
+        for _ in range(10):
+            await asyncio.sleep(0)
+        assert server.frontend.received == b"publish"
+        server.listener.close()
+
+
+async def _long_reads_give_way_to_the_next_turn() -> None:
+    server, paused = Server(), list[int]()
+    await server.start([server.socket])
+    with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(ClientSocket, "pause_for", lambda client, _pause_s: paused.append(client.conn))
+        for _ in range(2):
+            stack.enter_context(socket.create_connection(("127.0.0.1", server.port)))
+        await server.until(lambda: len(server.frontend.calls) == 2)
+        for read_s in (0.0, TURN_READ_S_MAX / 2, 2 * TURN_READ_S_MAX):
+            server.listener.received(1, bytes(READ_BYTES_MAX), read_s)
+        assert paused == [2, 1]
+        await asyncio.sleep(0)
+        server.listener.received(1, bytes(READ_BYTES_MAX), 4 * TURN_READ_S_MAX)
+        assert paused == [2, 1]
+        server.listener.close()
+
+
 async def _ended_connections_leave_nothing() -> None:
     """Not even for as long as a client may take to close: that would be 5 s of connections."""
     kernel.limits()  # it stays in its cache
@@ -378,6 +411,8 @@ SCENARIOS = [
     _flooding_client_yields_to_the_loop,
     _overfull_node_stops_reading_all_sockets,
     _user_beyond_its_share_pauses_longer_the_fuller_the_node_is,
+    _hold_takes_effect_before_the_next_turn,
+    _long_reads_give_way_to_the_next_turn,
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
     _node_that_is_cut_off_closes_a_client_in_the_pass_that_accepts_it,

@@ -115,6 +115,7 @@ def test_reads_are_whole_again_after_the_alarm(layers: str, loop: str, tmp_path:
     async def scenario() -> None:
         async with alarmed(layers, tmp_path) as site:
             site.frontend.on_alarm(is_on=False)
+            site.unblock()
             site.send(MESSAGES)
             await until(lambda: site.frontend.received == MESSAGES)
             assert site.listener._sockets[1]._received.count < len(MESSAGES) // SLICE_BYTES // 2
