@@ -224,7 +224,7 @@ class Listener:
         self._schedule_turn()
 
     def _check_bounds(self, last_read: int, read_s: float) -> None:
-        """Back-pressure stops a publisher only after a read. One read of each of thousands is too much, and too long."""
+        """Back-pressure stops a publisher only after a read, and a node cannot afford one of each of thousands."""
         if self._reads_began_s is None:
             self._reads_began_s = read_s
             asyncio.get_running_loop().call_soon(self._end_reads)
