@@ -1,8 +1,9 @@
 """Caps the memory of a node, and fills one of its queues with small messages."""
 
+import contextlib
 import resource
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
 
 import pika
 
@@ -26,6 +27,17 @@ def capped(
         "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
     )
     return ("-c", script, *program)
+
+
+@contextlib.contextmanager
+def under_rlimit(nodes: Sequence[Node], size_bytes: int) -> Iterator[None]:
+    """Like `contained`, but by RLIMIT_DATA."""
+    for node in nodes:
+        node.program = capped(size_bytes, node.program)
+    yield
+
+
+Limit = Callable[[Sequence[Node], int], contextlib.AbstractContextManager[object]]
 
 
 def scattered_ms(number: int) -> int:

@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
+from integration.cgroups.container import contained
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw, method, short
-from integration.limits.many_messages import QUEUE, capped, expiring, fill
+from integration.limits.many_messages import QUEUE, Limit, expiring, fill, under_rlimit
 from integration.limits.tenants import channel_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -70,15 +71,21 @@ def test_declaration_is_refused_only_for_an_alarm_that_stays(tmp_path: Path, nod
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("request_", [_queue, _binding], ids=["queues", "bindings"])
+@pytest.mark.parametrize(
+    ("request_", "limit"),
+    [
+        pytest.param(_queue, under_rlimit, id="queues-rlimit"),
+        pytest.param(_binding, under_rlimit, id="bindings-rlimit"),
+        pytest.param(_queue, contained, id="queues-cgroup", marks=pytest.mark.cgroup_v2),
+    ],
+)
 def test_node_refuses_more_starts_again_and_recovers(
-    tmp_path: Path, request_: Callable[[int], bytes]
+    tmp_path: Path, request_: Callable[[int], bytes], limit: Limit
 ) -> None:
-    """The limit is RLIMIT_DATA alone: nobody has set memory_bytes_max."""
+    """The limit is the kernel's alone: nobody has set memory_bytes_max."""
     cluster = Cluster(tmp_path, nodes=1)
     (node,) = cluster.nodes
-    node.program = capped(CAP_BYTES)
-    with cluster:
+    with limit(cluster.nodes, CAP_BYTES), cluster:
         print(_declare_until_refused(node, request_), "were declared")
         assert node.is_running, node.log()[-2000:]
         assert "memory" in node.log()
@@ -99,12 +106,11 @@ def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_pat
     messages = 300_000
     cluster = Cluster(tmp_path, nodes=1)
     (node,) = cluster.nodes
-    node.program = capped(CAP_BYTES)
 
     def is_all_ready() -> bool:
         return [queue["ready"] for queue in node.status(60)["queues"]] == [messages]
 
-    with cluster:
+    with under_rlimit(cluster.nodes, CAP_BYTES), cluster:
         node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
         fill(node, expiring, messages)
         with Raw(node, timeout_s=5).open() as client:

@@ -1,52 +1,25 @@
 """Nodes whose state exceeds their memory start, and recover when an operator has freed it under the same limit."""
 
 import contextlib
-import re
-import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
 from integration import fork_server
-from integration.harness import HOST, PROGRAM, Cluster, Node, wait_for
-from integration.limits.many_messages import QUEUE, capped, fill, numbered
+from integration.cgroups.container import contained
+from integration.harness import HOST, Cluster, Node, wait_for
+from integration.limits.many_messages import QUEUE, Limit, fill, numbered, under_rlimit
 from integration.limits.tenants import channel_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
-Limit = Callable[[], contextlib.AbstractContextManager[tuple[str, ...]]]
-
 KEPT = [b"%d" % number for number in range(100)]
 UNIQUE_JOBS = 1_500_000
 LARGE_QUEUES = [f"large-{number:04}" for number in range(300)]
-
-
-def _under_rlimit() -> contextlib.AbstractContextManager[tuple[str, ...]]:
-    return contextlib.nullcontext(capped(200 << 20))
-
-
-@contextlib.contextmanager
-def _in_cgroup() -> Iterator[tuple[str, ...]]:
-    """The group is below that of the test, whose limits thus still hold."""
-    own = re.search(r":memory:(.*)", Path("/proc/self/cgroup").read_text())
-    try:
-        if own is None:
-            raise FileNotFoundError
-        group = Path(f"/sys/fs/cgroup/memory{own[1]}/warren-test-{uuid.uuid4().hex[:8]}")
-        group.mkdir()
-    except OSError:
-        pytest.skip("this needs root, and the controller memory of cgroup v1")
-    try:
-        (group / "memory.limit_in_bytes").write_text(str(160 << 20))
-        script = (
-            f"import os, pathlib, sys; pathlib.Path('{group}/cgroup.procs').write_text(str(os.getpid()));"
-            "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
-        )
-        yield ("-c", script, *PROGRAM)
-    finally:
-        group.rmdir()
+RLIMIT_BYTES, CONTAINER_BYTES = 200 << 20, 160 << 20
+"""RLIMIT_DATA also counts what is mapped and never used."""
 
 
 def _declare_large_queues(node: Node) -> None:
@@ -93,7 +66,6 @@ def _as_operator(node: Node, *arguments: str) -> str:
 
 def _recover(directory: Path, nodes: int, limit: Limit, excess: Excess = DELETED) -> None:
     with contextlib.ExitStack() as stack:
-        programs = [stack.enter_context(limit()) for _ in range(nodes)]
         cluster = stack.enter_context(Cluster(directory, nodes=nodes, is_relayed=False))
         first, last = cluster.nodes[0], cluster.nodes[-1]
         first.api("PUT", "users/operator", {"password": "operator", "tags": "administrator"})
@@ -103,8 +75,9 @@ def _recover(directory: Path, nodes: int, limit: Limit, excess: Excess = DELETED
         excess.grow(first)
         for node in cluster.nodes:
             node.kill()
-        for node, program in zip(cluster.nodes, programs, strict=True):
-            node.program = program
+        stack.enter_context(limit(cluster.nodes, RLIMIT_BYTES if limit is under_rlimit else CONTAINER_BYTES))
+        stack.callback(cluster.close)  # before their containers go
+        for node in cluster.nodes:
             node.start()
         cluster.wait_ready(timeout_s=240)
         for node in cluster.nodes:
@@ -133,13 +106,15 @@ def _publish(node: Node, bodies: list[bytes]) -> None:
 
 @pytest.mark.timeout(300)
 def test_operator_deletes_the_queues_that_do_not_fit(tmp_path: Path) -> None:
-    _recover(tmp_path, 1, _under_rlimit)
+    _recover(tmp_path, 1, under_rlimit)
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("limit", [_under_rlimit, _in_cgroup], ids=["rlimit", "cgroup"])
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize(
+    ("nodes", "limit"),
+    [(1, under_rlimit), (3, under_rlimit), pytest.param(1, contained, marks=pytest.mark.cgroup_v2)],
+)
 def test_all_nodes_recover_under_each_limit(tmp_path: Path, nodes: int, limit: Limit) -> None:
     _recover(tmp_path, nodes, limit)
 
@@ -148,4 +123,4 @@ def test_all_nodes_recover_under_each_limit(tmp_path: Path, nodes: int, limit: L
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("excess", [PURGED, UNDONE], ids=["purge", "policy"])
 def test_operator_frees_the_ids_of_a_backlog_that_do_not_fit(tmp_path: Path, excess: Excess) -> None:
-    _recover(tmp_path, 1, _under_rlimit, excess)
+    _recover(tmp_path, 1, under_rlimit, excess)
