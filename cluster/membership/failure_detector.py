@@ -27,6 +27,8 @@ BROKEN_AFTER_REPORTS = 3
 NEVER_MS = 1 << 62
 STUCK_GRACE_PERIODS = 2
 """A node whose write has taken so many grace periods is of no use, even if no other node is better."""
+LATE_ECHO_GRACE_PERIODS = 4
+"""A starved node is too slow to stay in contact. It still takes entries while its echoes are no older than this."""
 
 _HEALTHY = Health.LEASED  # operations on flags are slow, and nearly all reports have just this one
 
@@ -54,6 +56,7 @@ class FailureDetector:
         self.write_ms = self.pause_ms = 0
         # The newest one of each contact; those of other peers are out of date.
         self._reports: dict[int, HealthReport] = {}
+        self._late_peers: list[int] = []  # no contacts, although envelopes still pass in both directions
         # The contacts of this node, and of each of these.
         self._contacts_by_node: dict[int, tuple[int, ...]] = {}
         self._members: set[int] = set()
@@ -85,6 +88,11 @@ class FailureDetector:
             ]
         )
         self._reports = {n: report for n in self.contacts if (report := self.peers[n].report) is not None}
+        self._late_peers = [
+            node
+            for node, peer in self.peers.items()
+            if node not in self._reports and self._is_late(peer, now_ms)
+        ]
         reached = {self.node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
         if reached != self._contacts_by_node or self.peers.keys() != self._members:
             self._find_missing_links(reached, now_ms)
@@ -97,6 +105,13 @@ class FailureDetector:
             self.broken = {
                 pair: since for pair, since in self._missing_links.items() if since <= confirmed_ms
             }
+
+    def _is_late(self, peer: Peer, now_ms: int) -> bool:
+        return (
+            peer.up
+            and now_ms - peer.heard_ms <= STUCK_GRACE_PERIODS * self.grace_ms
+            and now_ms - peer.contact_ms <= LATE_ECHO_GRACE_PERIODS * self.grace_ms
+        )
 
     def _find_missing_links(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
         """This looks at all pairs of nodes, which is too dear for each tick and each report."""
@@ -206,8 +221,8 @@ class FailureDetector:
     def shortages(self) -> dict[int, Health]:
         """The other active members that are low on disk or memory, ascending.
 
-        A contact relays those behind a broken link. Nodes that join or leave do not count: the cluster does without
-        them.
+        A contact relays those behind a broken link. A late peer counts, because the load that starves it would also
+        fill it. Nodes that join or leave do not count: the cluster does without them.
         """
         shortages = {
             node: shortage
@@ -215,8 +230,12 @@ class FailureDetector:
             for node, shortage in report.shortages
             if node != self.node and node not in self.contacts
         }
-        shortages.update(self._direct_shortages())
         peers = self.peers
+        for node in self._late_peers:
+            report = peers[node].report if node in peers else None
+            if report is not None and report.health & Health.SHORTAGE:
+                shortages.setdefault(node, report.health & Health.SHORTAGE)
+        shortages.update(self._direct_shortages())
         return {
             node: each for node, each in sorted(shortages.items()) if node in peers and peers[node].is_active
         }
