@@ -363,7 +363,7 @@ class Frontend:
         context, options = self._context, self._context.options
         context.memory.set_headroom(own, of_peers)
         context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
-        context.pressure.resize(min(options.node_bytes_max, own.budget_bytes))
+        context.pressure.resize(min(options.node_bytes_max, own.unstored_bytes_max(1 + len(of_peers))))
         context.pressure.follow_rooms([room.free_bytes for room in (own, *of_peers)])
         context.input_budget.set_headroom(input_bytes)
 

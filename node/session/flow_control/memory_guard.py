@@ -38,6 +38,7 @@ UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
 ACCOUNTS_PER_ROOM: Final = 2
 """Essential charges and the others each have half of a room, and a reserve."""
+USUAL_REPLICAS: Final = 3
 HEADROOM_RESERVES: Final = 4
 """So many times `Room.reserve_bytes` of a room are not spare: an alarm ends only below that."""
 CONNECTION_SHARE_DIVISOR: Final = 4
@@ -71,6 +72,11 @@ class Room(NamedTuple):
     def budget_bytes(self) -> int:
         """For messages on their way in, and the same for those on their way out. They take up to twice as much."""
         return max(self.free_bytes // 4, self.reserve_bytes)
+
+    def unstored_bytes_max(self, nodes: int) -> int:
+        """For the messages of this node's own publishers. It also holds those of the nodes whose replicas it has."""
+        sources = min(nodes, USUAL_REPLICAS)
+        return min(self.budget_bytes, max(self.free_bytes // 2, self.reserve_bytes) // sources)
 
 
 UNMEASURED_ROOM: Final = Room(1 << 50, 8 << 20)
