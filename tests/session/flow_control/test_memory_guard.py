@@ -435,3 +435,12 @@ def test_consumers_of_one_user_leave_some_of_the_reserve_to_others() -> None:
         client.login().send(1, m.ChannelOpen(), m.BasicConsume(queue="q"))
         answers = [*client.take_methods()]
     broker.connect().login(user="u").open().call(m.BasicConsume(queue="q"), m.BasicConsumeOk)
+
+
+@pytest.mark.parametrize("free_bytes", [0, 50 << 20])
+def test_unstored_messages_of_three_nodes_fit_into_the_room_of_each(free_bytes: int) -> None:
+    """They take up to twice their size."""
+    broker, room = Loopback(), Room(free_bytes, 12 << 20)
+    broker.frontend.set_headroom(room, [room, room])
+    budget_bytes = -broker.frontend.overdraft_bytes
+    assert 0 < 3 * 2 * budget_bytes <= max(free_bytes, 2 * room.reserve_bytes)
