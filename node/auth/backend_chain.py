@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from node.auth.remote.backend import Account, Backend, Login
-from node.auth.remote.http_service import HttpService
 from node.auth.remote.server import RemoteServer
 from node.config.auth_backends import BackendPair
 from node.config.settings import Config
@@ -94,6 +93,8 @@ def make_chain(config: Config) -> BackendChain | None:
         return None
     backends: dict[str, Backend] = {}
     if any("http" in step for step in config.auth_backends):
+        from node.auth.remote.http_service import HttpService  # noqa: PLC0415 - few nodes need it
+
         backends["http"] = HttpService(config)
     if any("ldap" in step for step in config.auth_backends):
         from node.auth.remote.ldap_directory import LdapDirectory  # noqa: PLC0415 - few nodes need its library

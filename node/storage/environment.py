@@ -34,7 +34,6 @@ from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.meta_table import JournalProgress, MetaTable
 from node.storage.lmdb.structure import START_WORK_MAX, check_structure
-from node.storage.migration import migrate
 from node.storage.sparse_file import SparseFile
 from node.system import copy_on_write
 
@@ -281,6 +280,8 @@ class Environment:
             start = {b"boot": "0", b"groups": "0", b"journal": ""}
             self.meta.put({b"format": str(FORMAT), **owner, **start})
         elif stored_format in OLDER_FORMATS:
+            from node.storage.migration import migrate  # noqa: PLC0415 - a store needs it once at most
+
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
             # No release before this format has counted its groups.
