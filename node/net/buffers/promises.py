@@ -57,12 +57,16 @@ class Promises:
             size_bytes = buffer.size_bytes + self._loans.get(buffer, 0)
             wanted_bytes = min(GROWTH_FACTOR * size_bytes, promised_bytes)
             is_affordable = 0 < wanted_bytes - size_bytes <= lent_bytes_max - self.lent_bytes
-            if is_affordable and now_s - buffer.checked_s >= UNREAD_S and _is_full(buffer, size_bytes):
+            if buffer in self._loans and not buffer.held_bytes():
+                # It was read, and may now stay too idle for a check. Its larger window is within its promise.
+                self.end_loan(buffer)
+                buffer.resize(buffer.size_bytes)
+            elif is_affordable and now_s - buffer.checked_s >= UNREAD_S and _is_full(buffer, size_bytes):
                 self.end_loan(buffer)
                 loan_bytes = self._loans[buffer] = buffer.resize(wanted_bytes) - buffer.size_bytes
                 self.lent_bytes += loan_bytes
 
 
 def _is_full(buffer: Buffer, size_bytes: int) -> bool:
-    held_bytes = buffer.held_bytes()
-    return held_bytes > 0 and held_bytes + PACKET_BYTES_MAX > size_bytes
+    """Whether the next packet may not fit. A small buffer must be half full, or any heartbeat would count."""
+    return buffer.held_bytes() + min(PACKET_BYTES_MAX, size_bytes // 2) > size_bytes

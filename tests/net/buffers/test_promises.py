@@ -6,6 +6,7 @@ import pytest
 
 from node.net.buffers import kernel
 from node.net.buffers.kernel import BASE_BYTES
+from node.net.buffers.promises import UNREAD_S
 from node.net.buffers.socket_buffers import TURN_BYTES_MAX
 from node.session.interfaces import PauseReading, ResumeReading
 from tests.net.buffers.site import POOL_BYTES, Site, connected
@@ -96,5 +97,46 @@ def test_near_peer_is_promised_no_more_than_a_turn_reads() -> None:
             await send_all(site, site.clients[0], 32 << 20)
             (own,) = site.listener.buffers._sockets
             assert own.receiving.size_bytes <= TURN_BYTES_MAX * 1.01
+
+    run(scenario())
+
+
+async def lend_at_once(site: Site, unread_bytes: int) -> None:
+    """The only client has a shrunk buffer, and is not read."""
+    budget = site.listener.buffers
+    (own,) = budget._sockets
+    budget.receiving.resize(own.receiving, POOL_BYTES // 2)
+    budget.receiving.resize(own.receiving, BASE_BYTES)
+    site.listener.execute([PauseReading(1)])
+    site.clients[0].send(bytes(unread_bytes))
+    await until(own.receiving.held_bytes)
+    own.receiving.checked_s -= UNREAD_S
+    budget.poll(0)
+
+
+def test_heartbeat_that_waits_gets_no_loan() -> None:
+    async def scenario() -> None:
+        async with connected(1) as site:
+            await lend_at_once(site, 8)
+            assert site.listener.buffers.promises.lent_bytes == 0
+
+    run(scenario())
+
+
+def test_empty_buffer_returns_its_loan_and_still_owes_its_promise() -> None:
+    """Its client may send too little for another check."""
+
+    async def scenario() -> None:
+        async with connected(1) as site:
+            budget, unread_bytes = site.listener.buffers, BASE_BYTES // 2 - 1
+            (own,) = budget._sockets
+            await lend_at_once(site, unread_bytes)
+            assert budget.promises.lent_bytes
+            site.listener.execute([ResumeReading(1)])
+            await until(lambda: len(site.frontend.received) == unread_bytes)
+            budget.poll(0)
+            assert budget.promises.lent_bytes == 0
+            assert kernel.receive_size(own.socket) == own.receiving.size_bytes
+            assert budget.promises.promised[own.receiving] >= POOL_BYTES // 2
 
     run(scenario())
