@@ -53,6 +53,8 @@ STEP_WORK_MAX = 600
 """What the forwarders of a node do in one step together, counted in letters that are like the one before."""
 UNLIKE_LETTER_WORK: Final = 5
 """Any other letter takes so much more work, because it needs a template or a batch of its own."""
+INFLOW_DISCOUNT: Final = 16
+"""So many times less counts a letter for each that joins the outbox meanwhile. A turn may bring thousands."""
 RETRY_MS = 1000
 """Retry interval for a letter that can neither go nor be set aside."""
 LONG_AWAY_MS = 60_000
@@ -206,7 +208,9 @@ class DeadLetterForwarder:
         )
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
         self._last_unroutable_seq = 0  # the last of a run that has found no queue
-        self._work = 0  # of the present `forward`
+        self._work = 0.0  # of the present `forward`
+        self._seen_number = last_number()  # the outbox ended here at the last step
+        self._inflow_count = 0  # so many more letters get the `INFLOW_DISCOUNT`
         self._cache = cache
         self._router = DeadLetterRouter(context, uid, cache)
 
@@ -230,6 +234,7 @@ class DeadLetterForwarder:
                     yield from sync.await_current(task)
                 else:
                     self._work = 1  # it takes some to find that nothing can go
+                    self._note_inflow()
                     self.forward(outbox())
                     pay(self._work / STEP_WORK_MAX)
                     if self._last_unroutable_seq > self._synced_through_seq:
@@ -243,6 +248,19 @@ class DeadLetterForwarder:
         finally:
             self._sender.restart()
             self._cache.clear()
+
+    def _note_inflow(self) -> None:
+        """What was there at the start, or is more than can be in flight, is a backlog and goes in small steps."""
+        seen_number, self._seen_number = self._seen_number, self._last_number()
+        self._inflow_count = min(self._inflow_count + self._seen_number - seen_number, IN_FLIGHT_MAX)
+
+    def _count_work(self, work: int) -> None:
+        """Of one letter."""
+        if self._inflow_count > 0:
+            self._inflow_count -= 1
+            self._work += work / INFLOW_DISCOUNT
+        else:
+            self._work += work
 
     def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
@@ -333,7 +351,7 @@ class DeadLetterForwarder:
                 route = self._route(record, dead_letter, prepared, body_bytes)
             except NoPlanYet:  # the next tick tries again
                 break
-            self._work += 1 if prepared is previous else 1 + UNLIKE_LETTER_WORK
+            self._count_work(1 if prepared is previous else 1 + UNLIKE_LETTER_WORK)
             fate, previous = None, prepared
             if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
                 self._last_unroutable_seq = first + count - 1
