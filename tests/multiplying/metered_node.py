@@ -1,18 +1,13 @@
-"""A node whose turns are counted and whose memory is traced, one event at a time.
+"""A node whose turns are counted and whose memory is measured, one event at a time.
 
 The node's work budget goes by the count of lines. So it pauses as it does by a real clock, and the same on any machine.
 """
 
-import gc
 import pickle
 import re
-import tracemalloc
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from itertools import compress
-from operator import itemgetter
-from pathlib import Path
 from typing import Any, NamedTuple
 from unittest import mock
 
@@ -21,7 +16,8 @@ from node.control.observations import ObservationReader
 from node.management.view.node import NodeView
 from tests.counting import Work, counted
 from tests.leftovers import freeze_heap
-from tests.multiplying.memory_scene import Scene, ledger_of_charges, tracing
+from tests.multiplying.gauges import Gauge, allocator_gauge, traced_gauge
+from tests.multiplying.memory_scene import Scene, ledger_of_charges
 from tests.multiplying.work import TURN_LINES_MAX
 from tests.node.parts import host_of
 from tests.session.client import Client
@@ -33,7 +29,6 @@ QUIET_TICKS = 3
 TICKS_MAX = 20_000
 _CLOSE_FRAME = re.compile(rb"(?:^|\xce)\x01.{6}\x00(?:\x0a\x00\x32|\x14\x00\x28)", re.DOTALL)
 """connection.close or channel.close."""
-_NOT_THE_NODE = (str(Path(__file__).parents[1]), tracemalloc.__file__, mock.__file__, "<frozen importlib")
 
 
 class Cost(NamedTuple):
@@ -63,6 +58,8 @@ class MeteredNode(Scene):
         self.lines_max = int(TURN_LINES_MAX * scale)
         self._turn = self._longest = Work()
         self._is_counting = False
+        self._is_full_size = scale == 1
+        self._gauge: Gauge = int
         self._saved_bytes = 0  # what it used when the last event had ended
         host_of(self.core).budget._clock_ns = lambda: int(self._turn.lines * LINE_NS / scale)
         for name in ("flush", "tick", "persisted"):
@@ -106,7 +103,8 @@ class MeteredNode(Scene):
         """Around all events, so that what one frees of an earlier one counts. Notes of losses have their own bound."""
         self.checkpoint()
         freeze_heap()
-        with tracing(), mock.patch.object(ObservationReader, "read", _forget_observations):
+        gauge = allocator_gauge(self.here.disk) if self._is_full_size else traced_gauge()
+        with gauge as self._gauge, mock.patch.object(ObservationReader, "read", _forget_observations):
             self._saved_bytes = self._used_bytes()
             yield
 
@@ -127,7 +125,7 @@ class MeteredNode(Scene):
 
     def _used_bytes(self) -> int:
         """With all that the node keeps free."""
-        return _traced_bytes() + self._view.spare_bytes() + sum(self._view.reservations().values())
+        return self._gauge() + self._view.spare_bytes() + sum(self._view.reservations().values())
 
     def rest(self) -> None:
         """Let time pass until the node has no work left."""
@@ -197,12 +195,3 @@ def _copy_of(write: GroupWrite) -> GroupWrite:
     """The simulated disk must not keep the node's objects alive. No node here starts again, so it needs no rows."""
     entries = [pickle.loads(pickle.dumps(entry)) for entry in write.entries]
     return replace(write, entries=entries, checkpoint_rows=[])
-
-
-def _traced_bytes() -> int:
-    """Without what the clients and the disk have allocated. `Snapshot.statistics` would take ten times as long."""
-    gc.collect()
-    traces = tracemalloc._get_traces()
-    places = list(map(itemgetter(2), traces))
-    of_node = {place for place in set(places) if not place[0][0].startswith(_NOT_THE_NODE)}
-    return sum(compress(map(itemgetter(1), traces), map(of_node.__contains__, places)))

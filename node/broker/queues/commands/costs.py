@@ -44,6 +44,8 @@ _QUEUE_BYTES = 3584
 _STREAM_BYTES = 2 << 10
 _SPARE_BYTES = 1792
 _HISTORY_BYTES = 1 << 10
+_ID_TABLE_BYTES = 512
+"""For the unique ids of a queue, and for the times of its deduplication ids. Each comes with the first id."""
 _WAITING_LETTERS_BYTES = 6 << 10
 """The first dead letter that must wait, with the leader's job that watches for its route."""
 _FAIR_STATE_BYTES = 7 << 10
@@ -84,7 +86,10 @@ def spare_bytes(settings: Settings) -> int:
     """
     has_history = settings.is_stream or settings.retention_ms > 0
     letters_bytes = _WAITING_LETTERS_BYTES if settings.dead_letters and settings.keeps_dead_letters else 0
-    return _SPARE_BYTES + state_bytes(settings) // 3 + _HISTORY_BYTES * has_history + letters_bytes
+    ids_bytes = _ID_TABLE_BYTES * (settings.is_unique + bool(settings.dedup_window))
+    return (
+        _SPARE_BYTES + state_bytes(settings) // 3 + _HISTORY_BYTES * has_history + letters_bytes + ids_bytes
+    )
 
 
 def spare_bytes_of_all(settings: Iterable[Settings]) -> int:
