@@ -25,19 +25,13 @@ from node.limits import ASSEMBLY_MEMORY_DIVISOR, SUBMITTED_BYTES_MAX
 from node.runtime.local_roster import LocalRoster
 from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
-from node.storage.errors import MalformedCheckpoint, StoreError
 from node.storage.log_store import LmdbStore
 from node.system.cooperative import yield_to_loop
-from node.system.memory_alarm import is_out_of_memory
 from node.system.processor import processor_ms
 
 
 async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheckpoint]:
-    """Do the slow part of `make_core` in time slices. That refuses the versions which are left out here.
-
-    Raises:
-        MalformedCheckpoint: like any damage, it has the replica rebuilt if there are peers (resync.py).
-    """
+    """Do the slow part of `make_core` in time slices. That refuses the versions which are left out here."""
     by_group = {}
     for group in store.groups():
         meta = store.view(group).snapshot_meta()
@@ -49,13 +43,8 @@ async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheck
             machine = MetadataMachine(node) if group == METADATA_GROUP else QueueMachine(node)
             loaded = by_group[group] = StagedCheckpoint(meta, machine)
             steps, budget = loaded.read(store.rows(group)), TurnBudget(time.perf_counter_ns)
-            try:
-                while not budget.run(group, steps, TURN_NS):
-                    await yield_to_loop()
-            except Exception as error:  # malformed rows may raise anything
-                if isinstance(error, StoreError | OSError) or is_out_of_memory(error):
-                    raise
-                raise MalformedCheckpoint(group, error) from error
+            while not budget.run(group, steps, TURN_NS):
+                await yield_to_loop()
     return by_group
 
 

@@ -77,14 +77,6 @@ class CorruptRow(ConfinedDamage, DamagedRow):
         self.index = index
 
 
-class MalformedCheckpoint(CorruptRow):
-    """Its rows match their checksums, but do not load. A snapshot may be installed before it is loaded."""
-
-    def __init__(self, group: int, cause: Exception) -> None:
-        super().__init__(group, None, "checkpoint")
-        self.args = (f"the checkpoint of group {group} cannot be loaded: {type(cause).__name__}: {cause}",)
-
-
 def damaged(path: Path, what: str, kind: type[DamagedStore] = DamagedStore) -> DamagedStore:
     return kind(f"data directory {path} is damaged: {what}")
 

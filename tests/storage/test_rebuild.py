@@ -13,11 +13,9 @@ import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
-from cluster.replication.checkpoint import MACHINE_ROW_PREFIX, StagedCheckpoint
-from cluster.types import METADATA_GROUP, Entry, HardState, SnapshotMeta
+from cluster.types import Entry, HardState, SnapshotMeta
 from node.runtime import resync
 from node.runtime.bootstrap import Bootstrap
-from node.runtime.core_factory import load_checkpoints
 from node.session.faults import Faults
 from node.storage import rebuild
 from node.storage.data_directory import StartupError
@@ -113,35 +111,6 @@ def test_damage_costs_only_its_entry_or_replica(
     assert outcome == expected
     check(store, outcome)
     assert before == {each: (store.with_suffix(".damaged") / each).read_bytes() for each in before}
-
-
-def test_checkpoint_that_does_not_load_costs_only_its_replica(store: Path) -> None:
-    """A snapshot of the metadata was installed before its load, which then ended the process."""
-    harness = Harness(store)
-    harness.store.form(METADATA_GROUP, FIRST)
-    write = GroupWrite(METADATA_GROUP, entries=[entry_of(METADATA_GROUP, 1)], hard_state=HardState(1, 1, 1))
-    write.checkpoint = SnapshotMeta(1, 1, 1, FIRST, 1)
-    write.checkpoint_rows = [(MACHINE_ROW_PREFIX + b"q", b"malformed")]
-    harness.write(write)
-    harness.reopen().close()
-    with closing((logs := opened(store)).environment), pytest.raises(DamagedStore, match="loaded") as caught:
-        asyncio.run(load_checkpoints(1, logs))
-    rebuild.request(quarantine(store, "c"), caught.value)
-    outcome = start(store)
-    assert outcome == ([METADATA_GROUP], [])
-    check(store, outcome)
-    with closing((logs := opened(store)).environment):
-        assert logs.view(METADATA_GROUP).initial_state()[0].recovering
-        assert METADATA_GROUP not in asyncio.run(load_checkpoints(1, logs))
-
-
-def test_lack_of_memory_in_a_load_is_no_damage(store: Path) -> None:
-    with (
-        closing((logs := opened(store)).environment),
-        patch.object(StagedCheckpoint, "read", lambda *_: iter(Mock(side_effect=MemoryError), None)),
-        pytest.raises(MemoryError),
-    ):
-        asyncio.run(load_checkpoints(1, logs))
 
 
 @pytest.mark.parametrize(
