@@ -129,7 +129,7 @@ def _turn_away(client: socket.socket) -> None:
 async def _open(client: socket.socket, peer: tuple[str, int], factory: ProtocolFactory) -> None:
     protocol = factory()
     if isinstance(protocol, PacedInput):
-        protocol.accepted_from = peer
+        protocol.accepted, protocol.accepted_from = client, peer
     try:
         client.setblocking(False)
         client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)

@@ -5,6 +5,7 @@ It lies below TLS and WebSocket, so their work waits too. It is no transport: th
 
 import asyncio
 import logging
+import socket
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from time import perf_counter
@@ -54,6 +55,7 @@ class Pacing:
 class PacedInput(asyncio.Protocol):
     """Attributes:
     conn: the number of its session; 0: it has none yet.
+    accepted: its socket, unless a proxy header came first. That of uvloop makes a new one for each call.
     accepted_from: a socket that is reset already no longer tells its peer.
     buffers: those of its socket, once it is open.
     sliced: what reads the socket in its place during an alarm.
@@ -67,6 +69,7 @@ class PacedInput(asyncio.Protocol):
         "_socket",
         "_upper_protocol",
         "_waiting_since_s",
+        "accepted",
         "accepted_from",
         "buffers",
         "conn",
@@ -81,6 +84,7 @@ class PacedInput(asyncio.Protocol):
         self._has_eof = False  # behind `_buffered`
         self._awaits_first_bytes = True  # nothing has come yet
         self._waiting_since_s = 0.0  # while it waits to be admitted
+        self.accepted: socket.socket | None = None
         self.accepted_from = ("", 0)
         self.conn = 0
         self.sliced: SlicedInput | None = None
@@ -99,7 +103,8 @@ class PacedInput(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         began_s = perf_counter()
         self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
-        self.buffers = self._pacing.buffers.add(transport, self._shed)
+        own = self.accepted or transport.get_extra_info("socket")
+        self.buffers = self._pacing.buffers.add(own, self._shed)
         self._upper_protocol.connection_made(transport)
         self._pacing.pacer.left_s -= perf_counter() - began_s
         self.accepted_from = ("", 0)

@@ -195,7 +195,7 @@ class _Socket(asyncio.Protocol):
         self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
         self._opened[self] = None
-        self._buffers = self._budget.add(transport, lambda _reason: self.abort())
+        self._buffers = self._budget.add(transport.get_extra_info("socket"), lambda _reason: self.abort())
         self._on_open()
         self._inner.connection_made(transport)
 

@@ -92,10 +92,10 @@ class SocketBudget:
         self.sending.bytes_max = limit_bytes // POOL_DIVISOR
         self.receiving.bytes_max = min(self.sending.bytes_max, room_bytes)
 
-    def add(self, transport: asyncio.BaseTransport, end: Callable[[str], None]) -> BudgetedSocket:
+    def add(self, own: socket.socket, end: Callable[[str], None]) -> BudgetedSocket:
         """Call this in `connection_made`."""
         are_many = len(self._sockets) * kernel.KERNEL_DEFAULT_BYTES > self.receiving.bytes_max
-        added = BudgetedSocket(transport.get_extra_info("socket"), self, end, is_one_of_many=are_many)
+        added = BudgetedSocket(own, self, end, is_one_of_many=are_many)
         self._sockets[added] = None
         return added
 

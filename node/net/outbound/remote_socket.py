@@ -114,7 +114,7 @@ class RemoteSocket(asyncio.Protocol):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)
-        self._buffers = self._budget.add(transport, self._shed)
+        self._buffers = self._budget.add(transport.get_extra_info("socket"), self._shed)
         self._transport.write(b"".join(self._unsent))
         self._unsent = []
 
