@@ -1,9 +1,5 @@
 # Everything a developer or CI runs. `make help` lists it.
-# The distribution's interpreter if it is complete: it is built with profile-guided optimisation, those of version
-# managers often are not, and then everything takes half as long again.
-FIT := import ensurepip, os, sys, sysconfig; \
-	sys.exit(sys.version_info < (3, 11) or not os.path.exists(sysconfig.get_path("include") + "/Python.h"))
-PYTHON ?= $(shell /usr/bin/python3 -c '$(FIT)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
+PYTHON ?= python3.15
 BIN := .venv/bin
 PIP := $(BIN)/python -m pip
 STAMP := .venv/.installed
@@ -33,8 +29,8 @@ help: ## show this list
 install: $(STAMP) $(PAGE_STAMP) ## make .venv with Warren, its compiled parts, its page and the developers' tools
 
 $(STAMP): requirements.lock pyproject.toml $(shell find node cluster -name '*.pyx' -o -name '*.pxi')
-	@test -x $(BIN)/python || $(PYTHON) -m venv .venv || \
-		{ echo "cannot make .venv: on Debian, apt-get install python3-venv" >&2; exit 1; }
+	@$(BIN)/python -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || $(PYTHON) -m venv --clear .venv || \
+		{ echo "cannot make .venv with $(PYTHON): docs/operations/platforms.md says where to get Python 3.15" >&2; exit 1; }
 	$(PIP) install --quiet --only-binary=:all: --require-hashes -r requirements.lock || { \
 		echo "no wheel for this Python or machine: pip builds it, which needs a compiler and takes minutes" >&2; \
 		$(PIP) install --require-hashes -r requirements.lock; }

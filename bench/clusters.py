@@ -266,7 +266,7 @@ class Warren:
                 f"{self.http(node)}/status?queues={queues}", timeout=timeout_s
             ) as answer:
                 status: dict[str, Any] = json.load(answer)
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return None
         return status
 

@@ -23,7 +23,7 @@ class PackedRows:
     count: int = 0
 
     @staticmethod
-    def of(rows: Sequence[tuple[bytes, bytes]]) -> "PackedRows":
+    def of(rows: Sequence[tuple[bytes, bytes]]) -> PackedRows:
         pack = _LENGTH.pack
         block = b"".join(
             [part for key, value in rows for part in (pack(len(key)), key, pack(len(value)), value)]
@@ -31,7 +31,7 @@ class PackedRows:
         return PackedRows((block,), len(rows)) if rows else NO_ROWS
 
     @staticmethod
-    def chain(parts: Iterable["PackedRows"]) -> "PackedRows":
+    def chain(parts: Iterable[PackedRows]) -> PackedRows:
         """It copies no block."""
         parts = list(parts)
         return PackedRows(tuple([block for each in parts for block in each.blocks]), sum(map(len, parts)))

@@ -193,7 +193,7 @@ class Roster:
         return json.dumps(document, separators=(",", ":")).encode()
 
     @classmethod
-    def decode(cls, data: bytes) -> "Roster":
+    def decode(cls, data: bytes) -> Roster:
         """Read what `encode` made, and skip the fields of a later release. Raises ValueError."""
         try:
             roster = _read_roster(json.loads(data))
@@ -264,7 +264,7 @@ def _read_tombstone(item: Any) -> Tombstone:
     )
 
 
-def _require_type(value: object, kind: type[T]) -> T:
+def _require_type[T](value: object, kind: type[T]) -> T:
     if not isinstance(value, kind):
         raise TypeError(f"{kind.__name__} expected")
     return value

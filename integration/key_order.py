@@ -39,7 +39,7 @@ class Ledger:
     published: Counter[int] = field(default_factory=Counter)
     delivered: Counter[int] = field(default_factory=Counter)
     done: set[Message] = field(default_factory=set)
-    holders: dict[int, "Connection"] = field(default_factory=dict)
+    holders: dict[int, Connection] = field(default_factory=dict)
     counts: Counter[str] = field(default_factory=Counter)
     out_of_order: int = 0
     held_twice: int = 0
@@ -48,14 +48,14 @@ class Ledger:
     def missing(self) -> int:
         return self.published.total() - len(self.done)
 
-    def deliver(self, connection: "Connection", key: int, number: int) -> None:
+    def deliver(self, connection: Connection, key: int, number: int) -> None:
         is_early = number > 1 and (key, number - 1) not in self.done
         self.out_of_order += is_early or number < self.delivered[key]
         self.held_twice += key in self.holders
         self.counts["deliveries of what was done"] += (key, number) in self.done
         self.holders[key], self.delivered[key] = connection, number
 
-    def disconnect(self, connection: "Connection") -> None:
+    def disconnect(self, connection: Connection) -> None:
         self.holders = {key: holder for key, holder in self.holders.items() if holder is not connection}
 
 

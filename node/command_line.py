@@ -19,7 +19,7 @@ def warren_command(
     """
     try:
         operands = [*names, *[f"{key}={_as_typed(value)}" for key, value in (values or {}).items()]]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return ""
     words = [] if vhost == "/" else [f"--vhost={vhost}"]
     if any(each.startswith("-") for each in operands):
@@ -35,6 +35,6 @@ def _as_typed(value: Any) -> str:
     if isinstance(value, str):
         try:
             json.loads(value)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return value
     return json.dumps(value, allow_nan=False, ensure_ascii=False)

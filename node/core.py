@@ -78,7 +78,7 @@ class NodeCore:
         draw: Callable[[int, int], int],
         draw_bytes: Callable[[int], bytes],
         now_ms: int,
-        services: Callable[["NodeCore"], Iterable[Service]],
+        services: Callable[[NodeCore], Iterable[Service]],
         disk: DiskGauges,
         moves_queues: bool = False,
     ) -> None:

@@ -149,7 +149,7 @@ class Sizes:
             self._small |= new
         return len(ids) - len(new)
 
-    def count_each(self, items: Iterable[T], count: Callable[[T, "Sizes"], None]) -> None:
+    def count_each(self, items: Iterable[T], count: Callable[[T, Sizes], None]) -> None:
         """Count the items of a large table, later and in steps. They may have left the table by then."""
         self.to_count.append(map(count, list(items), repeat(self)))
 

@@ -32,7 +32,7 @@ class Pair:
         self.now_ms = 1000
         self.accept = True
 
-    def opened(self, *channels: int) -> "Pair":
+    def opened(self, *channels: int) -> Pair:
         """Go through the handshake and open channels."""
         self.client.open()
         self.exchange()

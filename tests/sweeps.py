@@ -12,7 +12,7 @@ T = TypeVar("T")
 IS_WHOLE = bool(os.environ.get("TEST_SWEEPS"))
 
 
-def sweep(cases: Iterable[T], *, sample: Iterable[T]) -> list[T]:
+def sweep[T](cases: Iterable[T], *, sample: Iterable[T]) -> list[T]:
     """The cases that this run takes."""
     whole, few = list(cases), list(sample)
     assert few and all(each in whole for each in few), "the whole sweep must include its sample"
@@ -59,7 +59,7 @@ def _choices(item: pytest.Item) -> set[Hashable]:
     return {tuple(map(values.pop, names)) for names in rows} | set(values.values())
 
 
-def _covering(cases: Mapping[T, set[Hashable]]) -> Iterator[T]:
+def _covering[T](cases: Mapping[T, set[Hashable]]) -> Iterator[T]:
     """A few cases that together have each choice, and use the choices of a parameter about equally often."""
     uses, wanted = Counter[Hashable](), set().union(*cases.values())
     while uses.keys() != wanted:

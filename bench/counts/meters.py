@@ -46,7 +46,7 @@ def wakeups(pids: list[int]) -> Counter[int]:
         for thread in _threads(pid):
             try:
                 status = Path(f"/proc/{pid}/task/{thread}/status").read_text()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             counts[thread] = int(status.partition("\nvoluntary_ctxt_switches:")[2].split()[0])
     return counts

@@ -35,7 +35,7 @@ class Counter(StateMachine):
         self.applied = 0
         self._dead: list[int] = []
 
-    def blank(self) -> "Counter":
+    def blank(self) -> Counter:
         return Counter()
 
     def understands(self, data: bytes, offset: int) -> bool:

@@ -131,7 +131,7 @@ class Devices:
                 self._read(device)
             else:
                 self._greet(device)
-        except (ssl.SSLWantReadError, BlockingIOError):
+        except ssl.SSLWantReadError, BlockingIOError:
             pass
         except OSError:
             self._fail(device)

@@ -41,7 +41,7 @@ def longest_turn(figures: Figures, figure: str, servers: Servers, pause_s: float
             connection.request("GET", "/health/live")
             connection.getresponse().read()
             return (int(file.read_text().split()[0]) - before_ns) / 1e9
-        except (OSError, http.client.HTTPException):  # the node is down
+        except OSError, http.client.HTTPException:  # the node is down
             connection.close()
             return 0
 

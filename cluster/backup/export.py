@@ -114,7 +114,7 @@ def _pages(rows: Iterable[Row]) -> Iterator[list[tuple[bytes, bytes]]]:
     return paginate((key, value) for key, value in rows if value is not None)
 
 
-def paginate(rows: Iterable[AnyRow]) -> Iterator[list[AnyRow]]:
+def paginate[AnyRow: Row](rows: Iterable[AnyRow]) -> Iterator[list[AnyRow]]:
     """Cut rows into records."""
     page: list[AnyRow] = []
     size = 0
@@ -131,7 +131,7 @@ def paginate(rows: Iterable[AnyRow]) -> Iterator[list[AnyRow]]:
 class Export:
     """The cut of some replicas of this node, for a backup."""
 
-    def __init__(self, groups: Sequence[Group], store: LogStore, reader: "CutReader") -> None:
+    def __init__(self, groups: Sequence[Group], store: LogStore, reader: CutReader) -> None:
         self.cuts = [GroupCut(group, store) for group in groups]
         self._store = store
         self._reader = reader
@@ -171,7 +171,7 @@ class Export:
         """Whether an entry was there at that time. This shows most rollbacks, also to a base without incarnations."""
         try:
             return self._store.entry(gid, index).ts <= time_ms
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return False
 
     def _state(self, cut: GroupCut) -> Iterator[Record]:

@@ -217,7 +217,7 @@ class RoundExport:
         while True:
             try:
                 return self._store.entry_nowait(gid, index)
-            except (KeyError, DamagedRow):
+            except KeyError, DamagedRow:
                 return None
             except ReadPending:
                 yield Pause.WAIT

@@ -87,7 +87,7 @@ class Header(NamedTuple):
     kept: Sequence[int] = ()
 
     @classmethod
-    def of(cls, positions: Iterable[Position]) -> "Header":
+    def of(cls, positions: Iterable[Position]) -> Header:
         return cls("", "", 0, 0, False, tuple(positions))
 
 

@@ -224,7 +224,7 @@ class MetadataLease:
             return False
         try:
             entries = log.entries(first, log.last_index + 1, UNAPPLIED_BYTES_MAX)
-        except (Compacted, DamagedRow, RepairPending):
+        except Compacted, DamagedRow, RepairPending:
             return True
         return entries[-1].index < log.last_index or any(
             each.kind == EntryKind.MEMBERSHIP for each in entries

@@ -304,7 +304,7 @@ def _are_valid_node_ids(ids: Collection[int]) -> bool:
 def _is_membership_change(data: bytes) -> bool:
     try:
         change = decode_change(data)
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return False
     return _are_valid_node_ids([node for _, node in change.operations])
 

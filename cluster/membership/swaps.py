@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from heapq import nlargest
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from cluster.membership.disk_shares import DiskShares
 from cluster.membership.usage import DiskHeadroom, Usage
@@ -88,7 +88,7 @@ def swap(roster: Roster, usage: Usage) -> Roster:
     return replace(roster, placements=(roster.placements[0], *market.placements.values()))
 
 
-class _Resource(Generic[Holder]):
+class _Resource[Holder]:
     """Load, which members hold, or bytes, which nodes hold.
 
     Args:

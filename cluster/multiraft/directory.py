@@ -55,7 +55,7 @@ class GroupDirectory(dict[int, AnyGroup]):
             return self._transient.entries[index]
         try:
             return self._store.entry_nowait(group, index)
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return self._repair.entry(group, index)
 
     def entry_data(self, group: int, index: int) -> bytes:
@@ -67,5 +67,5 @@ class GroupDirectory(dict[int, AnyGroup]):
             return 0
         try:
             return self._store.time(group, index)
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return 0

@@ -13,7 +13,6 @@ that came. It repeats a step until it can go on, so its caller sets a deadline.
 """
 
 from collections.abc import Collection, Generator, Sequence
-from typing import TypeAlias
 
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.multiraft.host import Host
@@ -23,7 +22,7 @@ from cluster.recovery.survey import Loss, ReplicaReport
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
-Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
+type Procedure = Generator[RecoveryStep, list[Reply], Plan]
 """Raises ChangeRefused."""
 
 PLAN_OUTDATED_TEXT = "the cluster has changed since the plan was shown: run the command again"

@@ -55,7 +55,7 @@ class ReplicaReport:
         """Term and index of the last entry: this orders logs by how up to date they are (Raft 5.4.1)."""
         return self.terms[-1][1], self.last_index
 
-    def covers(self, other: "ReplicaReport") -> bool:
+    def covers(self, other: ReplicaReport) -> bool:
         """Whether this replica has every entry that the other one knows to be committed."""
         return self._has_committed_entry(other.commit, other.terms[0][1])
 
@@ -74,7 +74,7 @@ class ReplicaReport:
         return asdict(self)
 
     @classmethod
-    def decode(cls, fields: dict[str, Any]) -> "ReplicaReport":
+    def decode(cls, fields: dict[str, Any]) -> ReplicaReport:
         configurations = [
             Configuration(tuple(each["voters"]), outgoing=tuple(each["outgoing"]))
             for each in fields["configurations"]

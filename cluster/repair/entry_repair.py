@@ -385,7 +385,7 @@ class EntryRepair:
     def _intact_copy(self, gid: int, index: int) -> tuple[Entry, ...]:
         try:
             return (self._store.entry(gid, index),)
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return ()
 
     def _accept_reply(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:

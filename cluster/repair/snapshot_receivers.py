@@ -231,7 +231,7 @@ class SnapshotReceivers:
             return False  # a row of the log goes when the snapshot is installed
         try:
             return self._store.entry(gid, entry.index) == entry
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return False
 
     def _load_more(self, durable_turn: int) -> None:

@@ -41,7 +41,7 @@ class ChecksumRequest(NamedTuple):
         return _REQUEST_LAYOUT.pack(*self)
 
     @classmethod
-    def decode(cls, data: bytes) -> "ChecksumRequest":
+    def decode(cls, data: bytes) -> ChecksumRequest:
         return cls(*_REQUEST_LAYOUT.unpack(data))
 
 

@@ -33,8 +33,8 @@ class Changes:
     index: int
     parent: int
     rows: dict[bytes, bytes | None] = field(default_factory=dict)
-    dead: "array[int]" = field(default_factory=lambda: array("Q"))
-    hollowed: "array[int]" = field(default_factory=lambda: array("Q"))
+    dead: array[int] = field(default_factory=lambda: array("Q"))
+    hollowed: array[int] = field(default_factory=lambda: array("Q"))
     size_bytes: int = 0
     age: int = 0
 

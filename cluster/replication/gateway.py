@@ -49,7 +49,7 @@ class Gateway:
         self,
         pipeline: CommandPipeline,
         configuration: Configuration,
-        touched: dict[int, "Gateway"],
+        touched: dict[int, Gateway],
         cursor: int = 0,
     ) -> None:
         self.id = pipeline.group

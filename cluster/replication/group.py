@@ -66,7 +66,7 @@ class Group:
         machine: StateMachine,
         store: LogStore,
         pipeline: CommandPipeline,
-        touched: dict[int, "Group"],
+        touched: dict[int, Group],
         *,
         gateway: Gateway | None,
         newest: int,

@@ -20,7 +20,7 @@ class Histogram:
         self.counts[bisect_left(self.bounds, value)] += count
         self.total += value * count
 
-    def join(self, other: "Histogram") -> None:
+    def join(self, other: Histogram) -> None:
         """Add all values of another one with the same bounds."""
         self.counts = [own + more for own, more in zip(self.counts, other.counts, strict=True)]
         self.total += other.total

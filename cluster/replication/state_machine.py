@@ -82,7 +82,7 @@ class StateMachine(Protocol):
     relayed: Container[int]
     """The other nodes whose effects the machine must return, as one `RelayedEffects`. Its group maintains this."""
 
-    def blank(self) -> "StateMachine":
+    def blank(self) -> StateMachine:
         """A new machine of the same kind for the same node, without a state."""
 
     def understands(self, data: bytes, offset: int) -> bool:

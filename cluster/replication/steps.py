@@ -24,7 +24,7 @@ LIVE_COUNT_STEPS_MAX = 8
 """So many groups may call `count_more` in a turn. After a start, all want to."""
 
 
-def finish(steps: Steps[T]) -> T:
+def finish[T](steps: Steps[T]) -> T:
     """Run all remaining steps at once, and return their result."""
     try:
         while True:

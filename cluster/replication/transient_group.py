@@ -82,7 +82,7 @@ class TransientGroup:
         self._is_own_batch_next = False  # a batch of this node has waited for one of another, and goes next
 
     @property
-    def pipeline(self) -> "TransientGroup":
+    def pipeline(self) -> TransientGroup:
         """This group itself: it counts this node's commands."""
         return self
 
@@ -250,7 +250,7 @@ class TransientProxy:
 
     leads = False
 
-    def __init__(self, pipeline: CommandPipeline, dirty: "dict[int, TransientProxy]") -> None:
+    def __init__(self, pipeline: CommandPipeline, dirty: dict[int, TransientProxy]) -> None:
         """Args: dirty: of the host; the proxies that have something to do in the next turn."""
         self.id = pipeline.group
         self.owner = transient_owner_of(pipeline.group)

@@ -412,7 +412,7 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
 # -- the shortcut ---------------------------------------------------------------------------------------------
 
 
-def compiled_codec() -> "Codec":
+def compiled_codec() -> Codec:
     inner = {"entries": Entry, "meta": SnapshotMeta, "configuration": Configuration}
     shapes = ShapeBuilder({**inner, "replies": tuple, "shortages": tuple}, {"health": _health})
     rpcs, others, own = (each.DESCRIPTOR.fields_by_name for each in (pb.Rpc, pb.PeerMessage, pb.Envelope))

@@ -2,7 +2,6 @@
 
 import contextlib
 from collections.abc import Callable
-from typing import TypeAlias
 
 import grpc
 
@@ -32,9 +31,9 @@ from cluster.transport.hello import (
 from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.wire import peer_pb2 as pb
 
-Channel: TypeAlias = grpc.aio.Channel | PolledChannel
-Call: TypeAlias = grpc.aio.StreamStreamCall[bytes, pb.HelloReply] | PolledCall[pb.HelloReply]
-OpenStream: TypeAlias = Callable[..., Call]
+type Channel = grpc.aio.Channel | PolledChannel
+type Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply] | PolledCall[pb.HelloReply]
+type OpenStream = Callable[..., Call]
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
 OnAddressHint = Callable[[int, str], None]

@@ -111,14 +111,14 @@ class Admission:
         self.admitted: dict[Reassembly, None] = {}
         self.total_bytes = 0
 
-    async def admit(self, assembly: "Reassembly") -> None:
+    async def admit(self, assembly: Reassembly) -> None:
         async with self._fifo_lock:
             with suppress(TimeoutError):
                 async with asyncio.timeout(ADMISSION_WAIT_S_MAX):
                     await self._await_room()
             self.admitted[assembly] = None
 
-    def release(self, assembly: "Reassembly") -> None:
+    def release(self, assembly: Reassembly) -> None:
         self.admitted.pop(assembly, None)
         self.total_bytes += assembly.size_bytes
         self._room_changed.set()

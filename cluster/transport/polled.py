@@ -17,7 +17,7 @@ import asyncio
 import importlib
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -39,7 +39,7 @@ Reply = TypeVar("Reply")
 Headers = Sequence[tuple[str, str | bytes]]
 
 
-class PolledCall(Generic[Reply]):
+class PolledCall[Reply]:
     """A bidirectional stream of bytes out and replies in. Its coroutines are those of `grpc.aio.StreamStreamCall`.
 
     Attributes:

@@ -51,7 +51,7 @@ async def query(channel: grpc.aio.Channel, request: bytes) -> list[bytes] | None
                 if left_bytes < 0:
                     return None
             return parts if await call.code() is grpc.StatusCode.OK else None
-    except (grpc.aio.AioRpcError, grpc.aio.BaseError, asyncio.InvalidStateError, TimeoutError):
+    except grpc.aio.AioRpcError, grpc.aio.BaseError, asyncio.InvalidStateError, TimeoutError:
         return None
     finally:
         call.cancel()

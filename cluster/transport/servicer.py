@@ -183,7 +183,7 @@ class PeerServicer:
         )
 
     async def query(
-        self, _requests: object, context: "grpc.aio.ServicerContext[pb.QueryRequest, pb.QueryResponse]"
+        self, _requests: object, context: grpc.aio.ServicerContext[pb.QueryRequest, pb.QueryResponse]
     ) -> None:
         """Serve one query. It is read only if its connection carries an authenticated stream."""
         if self._peer_by_connection.get(context.peer(), ANY_NODE_ID) not in self._peers:

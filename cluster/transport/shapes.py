@@ -33,7 +33,7 @@ class Field(NamedTuple):
     name: str
     number: int
     kind: Kind
-    inner: "Shape | None" = None
+    inner: Shape | None = None
     convert: Callable[[int], Any] | None = None
 
 

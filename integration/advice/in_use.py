@@ -64,7 +64,7 @@ class ClusterInUse(MqttCluster):
         """The one that operators and clients use."""
         return self.nodes[0]
 
-    def __enter__(self) -> "ClusterInUse":
+    def __enter__(self) -> ClusterInUse:
         super().__enter__()
         try:
             self._set_up()

@@ -25,7 +25,7 @@ class Client:
         self._channels: list[Channel] = []
         self._connection = pika.Connection(parameters, on_close_callback=self._on_close)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(
@@ -33,7 +33,7 @@ class Client:
     ) -> None:
         self.close()
 
-    def channel(self) -> "Channel":
+    def channel(self) -> Channel:
         """A new channel."""
         self._channels.append(Channel(self, self._connection.channel()))
         return self._channels[-1]

@@ -55,7 +55,7 @@ def note(file: str, word: str) -> str:
 
 
 @app.task(bind=True, max_retries=5)
-def fail_twice(self: "Task[Any, Any]") -> int:
+def fail_twice(self: Task[Any, Any]) -> int:
     if self.request.retries < 2:
         raise self.retry(countdown=0.2)
     return int(self.request.retries)

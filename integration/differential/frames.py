@@ -99,7 +99,7 @@ class Conversation:
         except TimeoutError:
             self._transcript.append("silence")
             return False
-        except (ConnectionError, EOFError):
+        except ConnectionError, EOFError:
             self._transcript.append("the end")
             return False
         if kind != METHOD:

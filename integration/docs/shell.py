@@ -43,7 +43,7 @@ class Shell:
         assert is_like(self.localize(shown), printed), f"the page shows:\n{shown}\nbut it prints:\n{printed}"
 
     @contextmanager
-    def running(self, script: str, *, typed: str = "") -> Iterator[tuple["subprocess.Popen[bytes]", Path]]:
+    def running(self, script: str, *, typed: str = "") -> Iterator[tuple[subprocess.Popen[bytes], Path]]:
         """Gives the shell and the file of its output. In the end, all that it has started gets SIGTERM."""
         script = self.localize(script)
         assert not FOREIGN.search(script), script

@@ -52,7 +52,7 @@ class Program:
                 subprocess.run(command, cwd=self.folder, env=ENVIRONMENT, check=True)
 
     @contextmanager
-    def running(self, role: str) -> Iterator["subprocess.Popen[bytes]"]:
+    def running(self, role: str) -> Iterator[subprocess.Popen[bytes]]:
         (command,) = (each for each in self.commands if each[-1] == role)
         with (
             (self.folder / f"{role}.out").open("w") as out,

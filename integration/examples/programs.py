@@ -101,7 +101,7 @@ class Watched:
         self._reader.start()
         self.first = self.line()
 
-    def __enter__(self) -> "Watched":
+    def __enter__(self) -> Watched:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -28,21 +28,21 @@ _PREPARED: dict[str, Prepare] = {}
 _TIMED: dict[str, Prepare] = {}
 
 
-def across_leaders(steps: Prepare) -> Callable[["Scenario"], None]:
+def across_leaders(steps: Prepare) -> Callable[[Scenario], None]:
     """Make a test of a generator: up to its `yield` before the kills, the rest after them."""
     return _test_of(steps, _PREPARED)
 
 
-def timed_across_leaders(steps: Prepare) -> Callable[["Scenario"], None]:
+def timed_across_leaders(steps: Prepare) -> Callable[[Scenario], None]:
     """As `across_leaders`, for what lasts `WAIT_MS`: prepared last, right before the first kill."""
     return _test_of(steps, _TIMED)
 
 
-def _test_of(steps: Prepare, kept: dict[str, Prepare]) -> Callable[["Scenario"], None]:
+def _test_of(steps: Prepare, kept: dict[str, Prepare]) -> Callable[[Scenario], None]:
     kept[steps.__name__] = steps
 
     @functools.wraps(steps)
-    def test(scenario: "Scenario") -> None:
+    def test(scenario: Scenario) -> None:
         scenario.resume(steps.__name__)
 
     return test

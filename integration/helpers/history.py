@@ -36,7 +36,7 @@ class Link:
     opened_at: float
     closed_at: float = float("inf")
     is_shared: bool = False
-    before: "Link | None" = None
+    before: Link | None = None
     last_new: dict[tuple[str, int], int] = field(default_factory=dict)
 
 

@@ -50,7 +50,7 @@ class Raw:
         self.socket = socket.create_connection((HOST, node.amqp), timeout_s)
         self._rest = b""
 
-    def __enter__(self) -> "Raw":
+    def __enter__(self) -> Raw:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -60,7 +60,7 @@ class Raw:
         """Send; a server that has closed is no error here."""
         try:
             self.socket.sendall(data)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             return
 
     def read(self) -> tuple[int, int, bytes] | None:
@@ -111,7 +111,7 @@ class Raw:
 
     def open(
         self, channel: int = 1, frame_max: int = FRAME_MAX, *, user: str = "guest", vhost: str = "/"
-    ) -> "Raw":
+    ) -> Raw:
         """The whole handshake, and a channel. The password is the name of the user."""
         self.send(HEADER)
         self.wait(10, 10)

@@ -144,7 +144,7 @@ class Clients:
             try:
                 async with await aio_pika.connect(self._service, timeout=CONNECT_S_MAX):
                     return
-            except (aio_pika.exceptions.AMQPError, OSError):
+            except aio_pika.exceptions.AMQPError, OSError:
                 if time.monotonic() > deadline:
                     raise
                 await asyncio.sleep(RECONNECT_S)

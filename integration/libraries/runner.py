@@ -116,7 +116,7 @@ class Library:
         return Path(__file__).with_name("transcripts") / f"{self.name}.txt"
 
     @contextlib.contextmanager
-    def running(self, mode: str, variables: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
+    def running(self, mode: str, variables: Mapping[str, str]) -> Iterator[subprocess.Popen[str]]:
         """At a low priority, so that a JVM or a browser that starts does not starve the nodes."""
         command, environment = ["nice", *self.install(), mode], {**os.environ, **variables}
         with subprocess.Popen(

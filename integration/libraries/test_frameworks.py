@@ -48,7 +48,7 @@ IS_RETRY: dict[str, Callable[[Mapping[str, Any]], object]] = {
 class Program:
     """If it crashes, it is started again with the jobs that were not confirmed, as from an outbox."""
 
-    def __init__(self, start: Callable[[], "subprocess.Popen[str]"]) -> None:
+    def __init__(self, start: Callable[[], subprocess.Popen[str]]) -> None:
         self.confirmed: list[int] = []
         self.done: list[int] = []
         self.crashes = 0

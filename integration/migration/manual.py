@@ -120,7 +120,7 @@ class Command:
         )  # fmt: skip
         os.close(descriptor)
 
-    def __enter__(self) -> "Command":
+    def __enter__(self) -> Command:
         return self
 
     def __exit__(self, *_: object) -> None:

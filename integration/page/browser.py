@@ -62,7 +62,7 @@ def run_scenario(
 
 
 def _converse(
-    process: "subprocess.Popen[str]", commands: Mapping[str, Callable[[], object]], output: list[str]
+    process: subprocess.Popen[str], commands: Mapping[str, Callable[[], object]], output: list[str]
 ) -> None:
     assert process.stdin is not None and process.stdout is not None
     for line in process.stdout:

@@ -35,7 +35,7 @@ class _Publisher(Publisher):
     """It waits for late confirms: a connection that it gave up would count as one that its node has closed."""
 
     silent_s = math.inf
-    load: "Load"
+    load: Load
     confirms = 0
     _last: tuple[Any, float] | None = None  # channel and time of the last confirm
 
@@ -55,7 +55,7 @@ class _Publisher(Publisher):
 
 
 class _Consumer(Consumer):
-    load: "Load"
+    load: Load
 
     def closed(self) -> None:
         super().closed()
@@ -78,7 +78,7 @@ class Load:
         self._publishers: list[_Publisher] = []
         self._consumers: list[_Consumer] = []
 
-    async def __aenter__(self) -> "Load":
+    async def __aenter__(self) -> Load:
         await self.cover_new_nodes()
         return self
 

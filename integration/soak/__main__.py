@@ -183,7 +183,7 @@ class Soak:
                 try:
                     self.samples.append(samples.take(node, number, time_s))
                     print(self.samples[-1].line(), file=self._file, flush=True)
-                except (FileNotFoundError, lmdb.Error):
+                except FileNotFoundError, lmdb.Error:
                     continue
                 except TimeoutError:
                     self._count_error(f"the metrics of n{number} have timed out")

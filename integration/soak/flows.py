@@ -113,7 +113,7 @@ class Flow:
                 return
             try:
                 work(self.nodes[turn % len(self.nodes)])
-            except (OSError, Interrupted):
+            except OSError, Interrupted:
                 time.sleep(BACKOFF_S)
 
     def _publish(self, period_s: float, node: Node) -> None:

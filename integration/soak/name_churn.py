@@ -28,7 +28,7 @@ STREAM_OK, STREAM_EXISTS = 1, 5
 
 
 def scenarios(
-    operator: "Operator", *, amqp: list[str], stomp: list[str], stream: list[str]
+    operator: Operator, *, amqp: list[str], stomp: list[str], stream: list[str]
 ) -> list[tuple[Scenario, list[str]]]:
     """Each with the addresses of its protocol."""
     return [

@@ -12,7 +12,7 @@ from node.cli.commands.bench import run_load
 from node.cli.load_generator import ClientPair, LoadTarget
 
 
-def _bench(node: Node, *arguments: str) -> "subprocess.Popen[str]":
+def _bench(node: Node, *arguments: str) -> subprocess.Popen[str]:
     url = f"http://guest:guest@{HOST}:{node.http}"
     command = [sys.executable, "-m", "node", "bench", "--url", url, *arguments]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

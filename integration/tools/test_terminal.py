@@ -43,7 +43,7 @@ def shown(node: Node, *words: str) -> str:
 
 
 @contextmanager
-def watching(node: Node, *words: str) -> Iterator["subprocess.Popen[str]"]:
+def watching(node: Node, *words: str) -> Iterator[subprocess.Popen[str]]:
     line = [*WARREN, *words, "--url", f"http://{HOST}:{node.http}"]
     with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as command:
         try:

@@ -48,7 +48,7 @@ class Authenticator:
     def __init__(
         self,
         metadata: Callable[[], MetadataMachine],
-        tokens: "TokenVerifier | None" = None,
+        tokens: TokenVerifier | None = None,
         chain: BackendChain | None = None,
     ) -> None:
         self._chain = chain
@@ -158,13 +158,13 @@ class Authenticator:
         return None if record is None else record.tags
 
     def _check_token(
-        self, tokens: "TokenVerifier", token: str, login: Login, is_wanted: Callable[[], bool]
-    ) -> "asyncio.Future[Answer | None]":
+        self, tokens: TokenVerifier, token: str, login: Login, is_wanted: Callable[[], bool]
+    ) -> asyncio.Future[Answer | None]:
         work, weight = partial(tokens.check, token, login.user), weight_of(login.user, token)
         return self._token_queue.submit(network_of(login.address), work, is_wanted, weight)
 
     def _on_token_checked(
-        self, user: str, address: str, reply: _Reply, checked: "asyncio.Future[Answer | None]"
+        self, user: str, address: str, reply: _Reply, checked: asyncio.Future[Answer | None]
     ) -> None:
         """A valid token never waits for the wrong ones that others send from the same address."""
         answer, loop = _result_of(checked), asyncio.get_running_loop()
@@ -188,7 +188,7 @@ class Authenticator:
             loop.call_soon(self._send_replies)
 
 
-def _result_of(check: "asyncio.Future[Any]") -> Any:
+def _result_of(check: asyncio.Future[Any]) -> Any:
     """None if the check was cancelled or has failed. Its client must get an answer all the same."""
     if check.cancelled():
         return None

@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
@@ -17,14 +17,14 @@ def weight_of(user: str, password: str) -> int:
     return 1 + (len(user) + len(password)) // 4096
 
 
-class _Job(NamedTuple, Generic[T]):
+class _Job[T](NamedTuple):
     work: Callable[[], Coroutine[Any, Any, T]]
     is_wanted: Callable[[], bool]
     weight: int
-    result: "asyncio.Future[T | None]"
+    result: asyncio.Future[T | None]
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     """Runs `running_max` jobs at once, and at most `running_per_address_max` of one address."""
 
     def __init__(self, *, running_max: int, running_per_address_max: int) -> None:
@@ -56,7 +56,7 @@ class FairQueue(Generic[T]):
         work: Callable[[], Coroutine[Any, Any, T]],
         is_wanted: Callable[[], bool],
         weight: int = 1,
-    ) -> "asyncio.Future[T | None]":
+    ) -> asyncio.Future[T | None]:
         """The result of `work`. None if it has not run: there was no room, or it was not wanted at its turn."""
         result: asyncio.Future[T | None] = asyncio.get_running_loop().create_future()
         if not self.has_room(address):
@@ -100,7 +100,7 @@ class FairQueue(Generic[T]):
         self._running_by_address[address] += 1
         task.add_done_callback(lambda _: self._finish(address, job, task))
 
-    def _finish(self, address: str, job: _Job[T], task: "asyncio.Task[T]") -> None:
+    def _finish(self, address: str, job: _Job[T], task: asyncio.Task[T]) -> None:
         self._tasks.remove(task)
         if address in self._jobs and self._running_by_address[address] == self._running_per_address_max:
             self._ready_addresses.append(address)

@@ -39,7 +39,7 @@ THREADS_MAX: Final = 4
 
 
 class _Check(NamedTuple):
-    task: "asyncio.Task[bool | None]"
+    task: asyncio.Task[bool | None]
     waiters: list[Callable[[], bool]]  # for each, whether it still wants the result
 
 
@@ -65,7 +65,7 @@ class PasswordChecks:
 
     def check(
         self, user: str, password: str, address: str, is_wanted: Callable[[], bool]
-    ) -> "bool | asyncio.Future[bool | None] | None":
+    ) -> bool | asyncio.Future[bool | None] | None:
         """Whether the password is right, now or later. None: it was not checked. Others may share the future."""
         record = self._metadata().accounts.user(user)
         digest = self._digest(record, user, password)
@@ -100,7 +100,7 @@ class PasswordChecks:
             or self._digest(record, user, password) in self._rejected_cache
         )
 
-    def _join(self, check: _Check, is_wanted: Callable[[], bool]) -> "asyncio.Future[bool | None] | None":
+    def _join(self, check: _Check, is_wanted: Callable[[], bool]) -> asyncio.Future[bool | None] | None:
         if self._shared_waiter_count >= SHARED_WAITERS_MAX:
             return None
         self._shared_waiter_count += 1

@@ -159,7 +159,7 @@ def delete_unused_parts(target: Target) -> None:
     for backup_id in catalog.ids:
         try:
             used.update(part.name for part in catalog.manifest(backup_id).parts())
-        except (DamagedBackup, ArchivedFile):
+        except DamagedBackup, ArchivedFile:
             unknown_up_to = number_of(backup_id)
     for name in catalog.files:
         found = PART_NAME_PATTERN.fullmatch(name)

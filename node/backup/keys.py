@@ -135,7 +135,7 @@ def _parse_ssh_recipient(word: str, *, place: str) -> str:
     try:
         public = ssh_keys.checked_public(word)
         _recipient(public)
-    except (ValueError, pyrage.RecipientError):
+    except ValueError, pyrage.RecipientError:
         raise ConfigError(
             f"{place} has an SSH key that is mistyped, or is not {ssh_keys.SUPPORTED_KINDS_TEXT}"
         ) from None

@@ -137,7 +137,7 @@ class Manifest(_Frozen):
         """The lineage, and the index of the metadata."""
         return self.lineage, self.groups[0].index
 
-    def descends_from(self, other: "Manifest") -> bool:
+    def descends_from(self, other: Manifest) -> bool:
         """Whether the other cut is in the past of this cluster, or of one from which it was restored."""
         cluster_id, position = _lineage_position(*other.cut)
         own = (_lineage_position(*cut) for cut in (*self.ancestors, self.cut))
@@ -187,7 +187,7 @@ def decode(data: bytes, backup_id: str) -> Manifest:
                 "use the Warren that wrote it, or a newer one"
             )
         is_intact = fields.pop("sha256") == _checksum(fields)
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         raise DamagedBackup(f"{name} is no manifest") from None
     if not is_intact:
         raise DamagedBackup(f"{name} does not match its checksum")

@@ -70,7 +70,7 @@ def read_private(block: re.Match[str], source: str, ask: AskPassphrase) -> tuple
             f"the SSH key in {source} is not {SUPPORTED_KINDS_TEXT}, or has an unusual "
             "cipher, which `ssh-keygen -p` replaces"
         ) from None
-    except (ValueError, TypeError, InvalidTag):
+    except ValueError, TypeError, InvalidTag:
         raise ConfigError(f"the SSH key in {source} {problem}") from None
     return public.decode(), private
 

@@ -1,11 +1,11 @@
 """Small forms of the sets and texts that each of very many queues, bindings and subscriptions has."""
 
 from functools import lru_cache
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, TypeVar
 
 T = TypeVar("T")
 
-SmallSet: TypeAlias = tuple[T, ...] | dict[T, None]
+type SmallSet[T] = tuple[T, ...] | dict[T, None]
 """Distinct items in the order of their arrival. Most have one, and a tuple holds that in a fifth of a dict's memory."""
 TUPLE_SIZE_MAX: Final = 8
 INTERNED_TEXTS_MAX: Final = 256
@@ -14,7 +14,7 @@ INTERNED_SIZE_MAX: Final = 255
 _intern_cached: Final = lru_cache(INTERNED_TEXTS_MAX)(str)
 
 
-def with_item(items: SmallSet[T], item: T) -> SmallSet[T]:
+def with_item[T](items: SmallSet[T], item: T) -> SmallSet[T]:
     """Add a new item. The result replaces `items`."""
     if isinstance(items, tuple):
         if len(items) < TUPLE_SIZE_MAX:
@@ -24,7 +24,7 @@ def with_item(items: SmallSet[T], item: T) -> SmallSet[T]:
     return items
 
 
-def without_item(items: SmallSet[T], item: T) -> SmallSet[T]:
+def without_item[T](items: SmallSet[T], item: T) -> SmallSet[T]:
     """Remove an item that is there. The result replaces `items`."""
     if isinstance(items, tuple):
         at = items.index(item)

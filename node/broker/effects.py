@@ -94,7 +94,7 @@ class Slice(NamedTuple):
         """The first and the last delivery id."""
         return self.first_id, self.first_id + self.count - 1
 
-    def part(self, start: int, end: int) -> "Slice":
+    def part(self, start: int, end: int) -> Slice:
         """Its messages from `start` to before `end`, counted from 0."""
         index, offset, record, _, first_id, redelivery = self
         return _new(Slice, (index, offset, record + start, end - start, first_id + start, redelivery))

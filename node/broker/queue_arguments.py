@@ -217,7 +217,7 @@ class Values(NamedTuple):
             return f"one of {', '.join(self.choices)}"
         return f"a whole number without separators ({self.text})" if self.kind == "count" else self.text
 
-    def expecting(self, expected: str) -> "Values":
+    def expecting(self, expected: str) -> Values:
         """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
         return self._replace(check=lambda *given: self.check(*given) and f'"expected {expected}"')
 
@@ -776,7 +776,7 @@ def settings_of(table: bytes, version: int = NEWEST) -> Settings:
 def _decoded_settings(table: bytes, version: int) -> Settings:
     try:
         return read_settings(decode_table(table or EMPTY), version)
-    except (AmqpError, ValueError):
+    except AmqpError, ValueError:
         return Settings()
 
 

@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.contexts import CONTEXT_VARIABLE, URL_VARIABLE, choose_cluster, context_names
@@ -13,7 +13,7 @@ from node.cli.listing import list_entities
 from node.cli.name_values import is_text_setting, parse_name_value
 from node.fatal_errors import ConfigError
 
-Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+type Commands = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""
 
 CommandHandler = Callable[[ApiClient, argparse.Namespace], None]
@@ -224,7 +224,7 @@ def add_name_completer(argument: argparse.Action, collection: str, field: str = 
             api = ApiClient(choose_cluster(**given), timeout_s=COMPLETION_TIMEOUT_S, is_patient=False)
             items = api.get(*path)[collection] if collection == "standbys" else api.get(*path, columns=field)
             return [item[field] for item in items]
-        except (RequestError, ConfigError):
+        except RequestError, ConfigError:
             return []
 
     argument.completer = names  # type: ignore[attr-defined]  # where argcomplete looks for it

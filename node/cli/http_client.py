@@ -49,7 +49,7 @@ class Target(NamedTuple):
     """None: the system's CAs verify the node."""
 
     @classmethod
-    def parse(cls, url: str, option: str) -> "Target":
+    def parse(cls, url: str, option: str) -> Target:
         """Read `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
 
         Raises ConfigError, which names `option` as the source of the URL.
@@ -77,7 +77,7 @@ class Request(NamedTuple):
     headers: Mapping[str, str] = {}
 
     @classmethod
-    def with_json(cls, method: str, path: str, value: object, **headers: str) -> "Request":
+    def with_json(cls, method: str, path: str, value: object, **headers: str) -> Request:
         """It has no body if `value` is None."""
         body = None if value is None else json.dumps(value).encode()
         return cls(method, path, body, {"Content-Type": "application/json", **headers})

@@ -82,7 +82,7 @@ class LatencySamples:
 class LoadClient(asyncio.Protocol):
     """One connection with one channel. It reports confirms and deliveries to its pair."""
 
-    def __init__(self, pair: "ClientPair") -> None:
+    def __init__(self, pair: ClientPair) -> None:
         self._pair = pair
         self._unparsed_input = b""
         self._received_methods: asyncio.Queue[Method | None] = asyncio.Queue()

@@ -26,7 +26,7 @@ class Parser(argparse.ArgumentParser):
     """An error is explained by the parser of the last subcommand that was understood."""
 
     _command_line: Sequence[str] = ()
-    _parent: "Parser | None" = None
+    _parent: Parser | None = None
     _given: set[str]
     """The options of the line so far, which the parsers of all its words share."""
 
@@ -111,7 +111,7 @@ class Parser(argparse.ArgumentParser):
         question = f": did you mean {' or '.join(meant)}?" if meant else ""
         raise _UsageError(f"{message}{question} (see {self.prog} --help)")
 
-    def _commands(self) -> dict[str, "Parser"]:
+    def _commands(self) -> dict[str, Parser]:
         groups = [each.choices for each in self._actions if isinstance(each, argparse._SubParsersAction)]
         return groups[0] if groups else {}
 

@@ -20,7 +20,7 @@ class ProgressLine:
         self._step_name = self._text = ""
         self._total = self._done = 0
 
-    def __enter__(self) -> "ProgressLine":
+    def __enter__(self) -> ProgressLine:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -20,7 +20,7 @@ class SameCluster(NamedTuple):
     options: str = ""
 
     @classmethod
-    def of(cls, url: str | Context | None) -> "SameCluster":
+    def of(cls, url: str | Context | None) -> SameCluster:
         """It names the current context too, because another shell can change that."""
         if isinstance(url, Context):
             return cls(f"--context {url.name}")

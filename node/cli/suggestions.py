@@ -6,9 +6,8 @@ The tables of rabbitmqctl are imported only after a mistake, because every comma
 import difflib
 import re
 from collections.abc import Collection, Mapping, Sequence
-from typing import TypeAlias
 
-CommandTree: TypeAlias = Mapping[str, "CommandTree"]
+type CommandTree = Mapping[str, "CommandTree"]
 """Commands, each with its subcommands."""
 
 SIMILARITY_MIN = 0.75

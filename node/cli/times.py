@@ -26,7 +26,7 @@ def parse_time_ms(text: str, now: dt.datetime | None = None) -> int:
     try:
         moment = _parse_time(text, now)
         moment_s, other_s = moment.timestamp(), moment.replace(fold=1).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise argparse.ArgumentTypeError(f"{text!r} is not {TIME_HELP}") from None
     if moment_s != other_s:
         raise argparse.ArgumentTypeError(f"the clocks change at {text!r}: add the zone, such as +01:00")

@@ -5,9 +5,8 @@ Atoms, numbers, strings and binaries all become text, of three types. Tuples sta
 
 import re
 from collections import deque
-from typing import TypeAlias
 
-Term: TypeAlias = "str | tuple[Term, ...] | list[Term]"
+type Term = "str | tuple[Term, ...] | list[Term]"
 
 DEPTH_MAX = 32
 _TOKEN_PATTERN = re.compile(

@@ -70,7 +70,7 @@ def _parse_table(value: object) -> object:
         return value
     try:
         return json.loads(value or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise ValueError('must be a JSON object, such as {"name": "value"}') from None
 
 
@@ -826,7 +826,7 @@ class Config(BaseModel):
         return value
 
     @model_validator(mode="after")
-    def _check_combinations(self) -> "Config":
+    def _check_combinations(self) -> Config:
         if self.peers and not self.seeds and self.name not in [peer.name for peer in self.peers]:
             raise ValueError(
                 f"peers: the name of this node, {self.name!r}, is missing: add it, or correct the setting name"
@@ -973,7 +973,7 @@ class Config(BaseModel):
         """A warning for the log about each setting that is not used as it was written."""
         return self._notes
 
-    def with_notes(self, notes: Collection[str]) -> "Config":
+    def with_notes(self, notes: Collection[str]) -> Config:
         """The same settings with further warnings."""
         config = self.model_copy()
         config._notes = (*self._notes, *notes)
@@ -984,7 +984,7 @@ class Config(BaseModel):
         """In the image, the plugins of RabbitMQ that were enabled when the settings were read."""
         return self._plugins
 
-    def with_plugins(self, plugins: Collection[str]) -> "Config":
+    def with_plugins(self, plugins: Collection[str]) -> Config:
         config = self.model_copy()
         config._plugins = frozenset(plugins)
         return config
@@ -994,7 +994,7 @@ class Config(BaseModel):
         """Whether guest is missing in loopback_users only because the node is the only one of its cluster."""
         return self._opens_guest_while_alone
 
-    def with_guest_open_while_alone(self) -> "Config":
+    def with_guest_open_while_alone(self) -> Config:
         config = self.model_copy()
         config._opens_guest_while_alone = True
         return config

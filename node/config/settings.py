@@ -154,7 +154,7 @@ def _setting_source(
     return origins[0] if origins else name
 
 
-def _resolve_aliases(given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value]:
+def _resolve_aliases[Value](given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value]:
     """The settings of one source under their present names. An empty value does not conflict with another."""
     settings = {name: value for name, value in given.items() if name not in ALIASES}
     for alias, name in ALIASES.items():
@@ -177,7 +177,7 @@ def _aliases_of_variables() -> dict[str, str]:
     )
 
 
-def _without_retired(given: Mapping[str, _Value]) -> dict[str, _Value]:
+def _without_retired[Value](given: Mapping[str, _Value]) -> dict[str, _Value]:
     return {name: value for name, value in given.items() if name not in RETIRED}
 
 
@@ -217,7 +217,7 @@ def _notes_on_sign_on(config: Config) -> Iterator[str]:
         )
 
 
-def _resolve_secret_files(
+def _resolve_secret_files[Value](
     given: Mapping[str, _Value], spell: Callable[[str], str], former: _FormerSecretValues
 ) -> dict[str, _Value | str]:
     """Read the secrets whose files are named.

@@ -7,13 +7,13 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from operator import itemgetter
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 Id = TypeVar("Id")
 Outcome = TypeVar("Outcome")
 
 
-class AnswerOrder(Generic[Id, Outcome]):
+class AnswerOrder[Id, Outcome]:
     """Numbers the requests of one client from 1. A number that is never finished holds back all later answers.
 
     Args:

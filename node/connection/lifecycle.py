@@ -16,7 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence, Sized
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
+from typing import ClassVar, Final, NamedTuple, TypeVar
 
 from node.connection.pieces import Piece, add_piece
 from node.errors import AmqpError, ResourceError
@@ -206,7 +206,7 @@ def _always_allow_expansion(_size_bytes: int) -> bool:
     return True
 
 
-class ProtocolConnection(ABC, Generic[Event]):
+class ProtocolConnection[Event](ABC):
     """The bytes of a client become events, and the answers of its session become bytes.
 
     After each call, take the output with `data_to_send`. Whatever a client sends, `receive_data` raises nothing.

@@ -1,8 +1,8 @@
 """Bytes that arrive in pieces, and are joined once, when they are complete. A growing buffer would copy them again."""
 
-from typing import Final, TypeAlias
+from typing import Final
 
-Piece: TypeAlias = bytes | bytearray | memoryview
+type Piece = bytes | bytearray | memoryview
 
 PIECE_BYTES_MIN: Final = 1024
 """A smaller piece is joined with its neighbours. So thousands of tiny ones do not become thousands of objects."""

@@ -38,7 +38,7 @@ class ArrivalTimes:
         if uid not in self._cached_times or self._cached_times[uid][0] != command:
             try:
                 found = commands.find(self._store.entry_nowait(group, index).data, command_offset, record, 1)
-            except (KeyError, DamagedRow, ReadPending):
+            except KeyError, DamagedRow, ReadPending:
                 return 0
             if len(self._cached_times) >= CACHED_QUEUES_MAX:
                 self._cached_times.clear()

@@ -316,7 +316,7 @@ class Hollower(ControlLoop):
             except ReadPending:
                 pending.append(index)
                 continue
-            except (KeyError, DamagedRow):
+            except KeyError, DamagedRow:
                 entry = None  # whoever needs its messages has it repaired
             if entry is not None:
                 spans_left -= self._try_hollow_entry(replica, work, entry)

@@ -68,7 +68,7 @@ class JobKind(NamedTuple):
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
-    script: Callable[["Job", Any], Script]
+    script: Callable[[Job, Any], Script]
     growth: Growth | None
     step_items_max: Callable[[], int]
     running_max: int = 1 << 30
@@ -81,7 +81,7 @@ class JobKind(NamedTuple):
 class _GroupJobs:
     machine: QueueMachine
     due: Collection[Hashable] = ()
-    running: "dict[Hashable, Job]" = field(default_factory=dict)
+    running: dict[Hashable, Job] = field(default_factory=dict)
     waiting: deque[Hashable] = field(default_factory=deque)  # the rest of a round through `due`
     failed: dict[Hashable, Backoff] = field(default_factory=dict)
     # By uid, when a queue has last lacked room, oldest first.
@@ -187,7 +187,7 @@ class Jobs:
             uids.update([uid for uid in recent if self.kind.has_work(group.machine, uid)])
         return sorted(uids)
 
-    def record_pause(self, job: "Job") -> None:
+    def record_pause(self, job: Job) -> None:
         """Remember the time if the job lacks room."""
         if job in self.refused and job.group in self.groups and self._is_short(self.refused[job][1]):
             uid, paused_ms = self.refused[job][0], self.groups[job.group].paused_ms

@@ -114,7 +114,7 @@ class ObservationReader:
                 self._deferred_losses.append(lost)
                 return cost
             found = FoundSpan(b"", 0, 0, count)
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             found = FoundSpan(b"", 0, 0, count)
         if source is not None and found.data:
             done, spent = self._note_lost_messages(lost, source, found, budget - cost)

@@ -79,7 +79,7 @@ class LinkOptions:
     count_max: int | None = None
     ends_with_backlog: bool = False
     ends_when_empty: bool = False
-    countdown: "Countdown | None" = None
+    countdown: Countdown | None = None
     lifetime_ms: int | None = None
     has_demand: Callable[[], bool] = lambda: True
     complete_status: Callable[[Status], Status] = lambda status: status
@@ -480,7 +480,7 @@ class Link:
             for ack in self._options.countdown.take_due():
                 self._send_ack(ack.messages, is_oldest=ack.is_oldest)
 
-    def _ack_counted(self, messages: list[Message], countdown: "Countdown") -> list[Message]:
+    def _ack_counted(self, messages: list[Message], countdown: Countdown) -> list[Message]:
         """Acknowledge those that have arrived and are counted already. Returns the others."""
         if counted := [message for message in messages if countdown.has_counted(message)]:
             self._ack(counted, is_oldest=False)

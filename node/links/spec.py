@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import AuthorRecord, LinkProgress
@@ -28,7 +28,7 @@ S = TypeVar("S", bound=Settings)
 
 
 @dataclass(slots=True, frozen=True)
-class LinkParameter(Generic[S]):
+class LinkParameter[S: Settings]:
     """A valid parameter. `key` is random and never changes; 0: it has no record, so its links are paused.
 
     `memo`: the last result of `LinkKind.memo_for_change`, if there has been one.
@@ -116,7 +116,7 @@ class LinkSpec:
 
 
 @dataclass(slots=True, frozen=True)
-class LinkKind(Generic[S]):
+class LinkKind[S: Settings]:
     """A row of kinds.py.
 
     Args:

@@ -48,7 +48,7 @@ class StallRecord:
         checkpoint: see `Status`.
     """
 
-    def __init__(self, start: "LinkStart") -> None:
+    def __init__(self, start: LinkStart) -> None:
         # Under other settings or another release, the link may read or rewrite the message differently.
         self._settings = [start.revision, start.context.message_bytes_max, int(NEWEST)]
         self._random_bytes = start.context.random_bytes

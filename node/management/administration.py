@@ -493,7 +493,7 @@ class Administration:
             return False
         try:
             await asyncio.wait_for(self._ask(group, send), METADATA_WAIT_S_MAX)
-        except (TimeoutError, UnansweredError):
+        except TimeoutError, UnansweredError:
             return False
         return True
 

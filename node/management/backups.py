@@ -52,7 +52,7 @@ class Backups:
 
     async def stream(
         self, user: str, base: BaseBackup | None, ancestors: Sequence[Ancestor], on_cut: Callable[[str], None]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """The frames of a backup. Close the generator to release it. `on_cut` gets the words for the audit trail.
 
         Raises:
@@ -78,7 +78,7 @@ class Backups:
 
     async def round(
         self, reader: ReaderId, request: RoundRequest, ancestors: Sequence[Ancestor]
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         """Like `stream`, for a standby. After a break, the round is held for a while."""
         answers = self._held_answers
         if answers.can_continue(reader, attempt=request.broken_attempt, offset=request.offset):
@@ -91,7 +91,7 @@ class Backups:
             async for piece in pieces:
                 yield piece
 
-    def _begin_round(self, user: str, request: RoundRequest, ancestors: Sequence[Ancestor]) -> "_RoundFrames":
+    def _begin_round(self, user: str, request: RoundRequest, ancestors: Sequence[Ancestor]) -> _RoundFrames:
         """Only a full copy and a failure are logged."""
 
         def report_failure(failure: str) -> None:

@@ -23,12 +23,12 @@ class Text:
     full: str = ""
     subjects: tuple[Subject, ...] = ()
 
-    def __add__(self, other: "Text | str") -> "Text":
+    def __add__(self, other: Text | str) -> Text:
         other, offset = Text(other) if isinstance(other, str) else other, len(self.full)
         shifted = [each._replace(start=each.start + offset, end=each.end + offset) for each in other.subjects]
         return Text(self.full + other.full, (*self.subjects, *shifted))
 
-    def __radd__(self, other: str) -> "Text":
+    def __radd__(self, other: str) -> Text:
         return Text(other) + self
 
     def __repr__(self) -> str:

@@ -90,9 +90,7 @@ class HeldAnswers:
             answer.sent.clear()
             answer.frames.end()
 
-    async def read(
-        self, reader: ReaderId, offset: int = 0, prefix: bytes = b""
-    ) -> AsyncGenerator[bytes, None]:
+    async def read(self, reader: ReaderId, offset: int = 0, prefix: bytes = b"") -> AsyncGenerator[bytes]:
         """Close the generator when its connection ends. Raises what the frames raise."""
         answer = self._answers[reader]
         answer.connections += 1

@@ -207,11 +207,11 @@ class Metric:
     samples: Samples
 
     @classmethod
-    def counter(cls, name: str, text: str, value: float | Samples) -> "Metric":
+    def counter(cls, name: str, text: str, value: float | Samples) -> Metric:
         return cls(name, text, "counter", value if isinstance(value, list) else [({}, value)])
 
     @classmethod
-    def gauge(cls, name: str, text: str, value: float | Samples) -> "Metric":
+    def gauge(cls, name: str, text: str, value: float | Samples) -> Metric:
         return cls(name, text, "gauge", value if isinstance(value, list) else [({}, value)])
 
 

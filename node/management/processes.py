@@ -21,7 +21,7 @@ _REPLICA_ROLES = ("leader", "voter", "learner")
 T = TypeVar("T")
 
 
-def by_node(named: Iterable[tuple[str, T]]) -> dict[str, list[T]]:
+def by_node[T](named: Iterable[tuple[str, T]]) -> dict[str, list[T]]:
     """Group items by the node of the member that they name, each group in the order of the processes."""
     groups: dict[str, list[tuple[str, T]]] = {}
     for name, item in named:

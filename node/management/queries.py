@@ -155,7 +155,7 @@ class Queries:
         return None
 
 
-def read_row(kind: type[N], row: Sequence[Any] | None) -> N:
+def read_row[N: NamedTuple](kind: type[N], row: Sequence[Any] | None) -> N:
     """A named tuple that may have come as JSON. A later release sends more values, and an earlier one fewer or none."""
     make: Callable[..., N] = kind
     return make(*(row or ())[: len(kind._fields)])

@@ -15,7 +15,7 @@ import math
 import struct
 from base64 import encodebytes
 from collections.abc import Mapping
-from typing import Any, ClassVar, Final, NamedTuple, NoReturn, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple, NoReturn
 
 from node.errors import AmqpSyntaxError, FrameError
 
@@ -92,10 +92,10 @@ class Decimal(NamedTuple):
     value: int
 
 
-FieldValue: TypeAlias = (
+type FieldValue = (
     "bool | int | float | str | bytes | Decimal | list[FieldValue] | dict[str, FieldValue] | None"
 )
-Table: TypeAlias = dict[str, FieldValue]
+type Table = dict[str, FieldValue]
 
 _INTEGER_CODECS: Final[dict[int, tuple[struct.Struct, type[int]]]] = {
     ord("b"): (struct.Struct(">b"), Byte),
@@ -413,6 +413,6 @@ def _encode_double(value: float) -> bytes:
 def _pack(packing: struct.Struct, *values: float) -> bytes:
     try:
         return packing.pack(*values)
-    except (struct.error, OverflowError):
+    except struct.error, OverflowError:
         msg = f"{', '.join(map(str, values))} is out of range"
         raise ValueError(msg) from None

@@ -1,10 +1,10 @@
 """A run of published messages with one destination: what a protocol hands to its session."""
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from node.message.field_types import Reader
 
-PublishedRun: TypeAlias = tuple[bytes, int, bytes]
+type PublishedRun = tuple[bytes, int, bytes]
 """Arguments (`exchange | routing key | u8 flags`, as in basic.publish), number of messages, and their records."""
 
 MANDATORY_FLAG: Final = 1

@@ -64,7 +64,7 @@ def are_records(data: bytes, offset: int, count: int, end: int) -> bool:
             start, body, offset = record_at(data, offset)
             if check_header(data[address_end(data, start, body) : body]) != offset - body:
                 return False
-    except (ValueError, AmqpError):
+    except ValueError, AmqpError:
         return False
     return offset == end
 

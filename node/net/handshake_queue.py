@@ -7,14 +7,14 @@ A socket waits at most once, and leaves when it is lost. So the node's file desc
 """
 
 from collections import OrderedDict
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from node.auth.client_address import network_of
 
 Item = TypeVar("Item")
 
 
-class HandshakeQueue(Generic[Item]):
+class HandshakeQueue[Item]:
     def __init__(self) -> None:
         # By network, the next first.
         self._items_by_network: OrderedDict[str, dict[Item, None]] = OrderedDict()

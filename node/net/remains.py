@@ -21,7 +21,7 @@ SALVAGE_S_MAX: Final = 10.0
 
 def salvage_input(
     broken: asyncio.BaseTransport | None, protocol: asyncio.Protocol, *, is_paused: bool
-) -> "BrokenSocketReader | None":
+) -> BrokenSocketReader | None:
     """Call this in `connection_lost`, while the socket is still open. None: nothing is left to read."""
     socket = broken.get_extra_info("socket") if broken is not None else None
     if broken is None or socket is None or not (first := _read(socket.fileno())):

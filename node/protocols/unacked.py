@@ -8,12 +8,12 @@ takes the same short time for any number of messages. Only an ack in the middle 
 from bisect import bisect_left, bisect_right
 from collections.abc import Container
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.errors import PreconditionFailed
 
-Run: TypeAlias = tuple[int, int, int, int]
-Deliveries: TypeAlias = list[tuple[int, int, int]]
+type Run = tuple[int, int, int, int]
+type Deliveries = list[tuple[int, int, int]]
 """(consumer, first_id, last_id), both ends included."""
 
 _FIRST_TAG_KEY: Final = itemgetter(0)

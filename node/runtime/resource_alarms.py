@@ -184,7 +184,7 @@ class ResourceAlarms:
     def memory(self) -> Finding | None:
         return self._memory_holders.alarm(self._memory_shortage) if self._memory_shortage else None
 
-    def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
+    def _on_measured(self, measured: asyncio.Future[str | None]) -> None:
         self._disk_measurement = None
         try:
             self._disk_shortage = measured.result()

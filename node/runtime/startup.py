@@ -34,7 +34,7 @@ logger = logging.getLogger(__name__)
 class Inputs(NamedTuple):
     definitions: DefinitionsFile | None
     tls: TlsContexts
-    tokens: "TokenVerifier | None"
+    tokens: TokenVerifier | None
     chain: BackendChain | None
 
 
@@ -46,7 +46,7 @@ class Resources:
     https: list[socket.socket]
     metrics: list[socket.socket]
     tls: TlsContexts
-    tokens: "TokenVerifier | None"
+    tokens: TokenVerifier | None
     chain: BackendChain | None
     definitions: DefinitionsFile | None
     levels: logs.Levels

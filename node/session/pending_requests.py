@@ -20,7 +20,7 @@ from node.session.clients.timers import BUCKET_MS, Timers
 from node.session.faults import Faults, Owner
 from node.session.interfaces import NodeInterface
 
-Script = Generator[None, Any, None]
+Script = Generator[None, Any]
 """A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
 
 SHELL_PSEUDO_GROUP: Final = -1
@@ -83,7 +83,7 @@ class _Wait:
 
     __slots__ = ("_has_deadline", "_signal", "_task", "due_ms", "timer_due_ms")
 
-    def __init__(self, task: "Task", signal: Signal, *, has_deadline: bool) -> None:
+    def __init__(self, task: Task, signal: Signal, *, has_deadline: bool) -> None:
         self._task = task
         self._signal = signal
         self._has_deadline = has_deadline
@@ -122,7 +122,7 @@ class Task:
 
     def __init__(
         self,
-        requests: "PendingRequests",
+        requests: PendingRequests,
         session: ClientConnection | None = None,
         owner: Owner | None = None,
         user: str = INTERNAL_USER,
@@ -145,7 +145,7 @@ class Task:
         try:
             try:
                 script.send(value) if error is None else script.throw(error)
-            except (StopIteration, NoReply):
+            except StopIteration, NoReply:
                 self._drop_script()
             except AmqpError as refusal:
                 self._drop_script()
@@ -229,7 +229,7 @@ class Task:
 
     def shield(
         self,
-        script: "Callable[[Task, *Args], Generator[None, Any, T]]",
+        script: Callable[[Task, *Args], Generator[None, Any, T]],
         *args: *Args,
         has_deadline: bool = False,
     ) -> Generator[None, Any, T]:

@@ -106,7 +106,7 @@ class Environment:
                     journal=self.journal,
                     meta=self.meta,
                 )
-            except (StoreError, MemoryError):
+            except StoreError, MemoryError:
                 raise
             except Exception as error:
                 raise as_store_error(error, self.path) from error

@@ -676,7 +676,9 @@ class GroupLog:
         return schema.decode_row(self._group, key, [first, *further])
 
 
-def _written_after(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
+def _written_after[RowKey, Value](
+    table: Mapping[RowKey, tuple[int, Value]], number: int
+) -> dict[RowKey, tuple[int, Value]]:
     """The part of a table that comes from later writes."""
     return {key: item for key, item in table.items() if item[0] > number}
 

@@ -154,7 +154,7 @@ def _uncount_attempt(request_file: Path) -> None:
 def damaged_entries(quarantine: Path) -> list[tuple[int, int]]:
     try:
         return [(group, index) for group, index in json.loads((quarantine / DAMAGED_ENTRIES).read_text())]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
 
 

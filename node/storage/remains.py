@@ -134,7 +134,7 @@ class RemainingLog(GroupLog):
     def has_checkpoint(self) -> bool:
         try:
             return all(self.rows())
-        except (CorruptRow, ValueError):
+        except CorruptRow, ValueError:
             return False
 
     def indexes_after(self, index: int) -> list[int]:

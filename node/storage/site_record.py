@@ -49,7 +49,7 @@ def read_record(data: Path) -> SiteRecord:
         stored = checked_json.decode((data / FILE).read_bytes())
         record = SiteRecord(**{each.name: stored[each.name] for each in fields(SiteRecord)})
         return replace(record, left=tuple(record.left))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return SiteRecord()
     except OSError as error:
         raise StartupError(f"{data / FILE}: {describe(error)}") from error

@@ -39,7 +39,7 @@ _time_slice: Final = _TimeSlice()
 _yield_locks: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakKeyDictionary()
 
 
-async def map_cooperatively(
+async def map_cooperatively[Item, Result](
     work: Callable[[Item], Result], items: Iterable[Item], *, at_once: int = BATCH_SIZE
 ) -> list[Result]:
     """`list(map(work, items))` in time slices. `items` must tolerate changes during the iteration.
@@ -49,14 +49,14 @@ async def map_cooperatively(
     return await _in_slices(partial(map, work), items, at_once)
 
 
-async def filter_cooperatively(
+async def filter_cooperatively[Item](
     predicate: Callable[[Item], bool], items: Iterable[Item], *, at_once: int = BATCH_SIZE
 ) -> list[Item]:
     """`list(filter(predicate, items))` in time slices."""
     return await _in_slices(partial(filter, predicate), items, at_once)
 
 
-async def list_cooperatively(items: Iterable[Item]) -> list[Item]:
+async def list_cooperatively[Item](items: Iterable[Item]) -> list[Item]:
     """`list(items)` in time slices."""
     return await _in_slices(iter, items, CHEAP_BATCH_SIZE // 4)
 
@@ -68,14 +68,14 @@ async def clear_cooperatively(items: list[Any], *, at_once: int = CHEAP_BATCH_SI
         await yield_if_due()
 
 
-def drain(items: list[Item]) -> Iterator[Item]:
+def drain[Item](items: list[Item]) -> Iterator[Item]:
     """Consume a list, so that each item is freed as soon as it has been used."""
     items.reverse()
     while items:
         yield items.pop()
 
 
-async def _in_slices(
+async def _in_slices[Item, Result](
     work: Callable[[list[Item]], Iterable[Result]], items: Iterable[Item], at_once: int
 ) -> list[Result]:
     results: list[Result] = []

@@ -65,7 +65,7 @@ class LogWriter(logging.Handler):
         try:
             self._stream.write(line + "\n")
             self._stream.flush()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             pass  # the stream is full or closed, and there is no other place to say so
 
     def _dropped_lines_notice(self) -> str:

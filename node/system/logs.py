@@ -70,7 +70,7 @@ AREAS = {
 }
 
 
-def configure(level: str, log_format: Literal["text", "json"], node: str, process: str = "") -> "Levels":
+def configure(level: str, log_format: Literal["text", "json"], node: str, process: str = "") -> Levels:
     """Log to stderr, with `level` as the default of all areas. `process`: its name, if the node has several."""
     handler = LogWriter(sys.stderr)
     handler.setFormatter(formatter_of(log_format, node, process))

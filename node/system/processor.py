@@ -12,6 +12,6 @@ def processor_ms() -> tuple[int, int]:
     """The time that the process has used, and that this thread has waited; the latter is 0 if the kernel hides it."""
     try:
         waited_ns = int(read_fields(SCHEDULER_STATISTICS)[1])
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         waited_ns = 0
     return time.process_time_ns() // 1_000_000, waited_ns // 1_000_000

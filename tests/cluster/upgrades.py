@@ -29,7 +29,7 @@ class Machine(ListMachine):
         self.newest = newest
         self.ways: list[tuple[int, int]] = []  # index, version
 
-    def blank(self) -> "Machine":
+    def blank(self) -> Machine:
         return Machine(self.node, self.newest)
 
     def understands(self, data: bytes, offset: int) -> bool:

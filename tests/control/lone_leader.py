@@ -47,7 +47,7 @@ class LoneLeader:
     def entry(self, _group: int, index: int) -> Entry:
         return self._read(index)
 
-    def __getitem__(self, _group: int) -> "LoneLeader":
+    def __getitem__(self, _group: int) -> LoneLeader:
         return self
 
     def submit(self, command: Parts) -> None:

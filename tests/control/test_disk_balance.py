@@ -35,7 +35,7 @@ class Model:
         self.recently_low_members: frozenset[int] = frozenset()
         self.received = 0  # bytes, by all nodes
 
-    def join(self, *disks: int, processes: int = 1) -> "Model":
+    def join(self, *disks: int, processes: int = 1) -> Model:
         for disk in disks:
             name = f"n{len(self.disks) + 1}"
             self.disks[name] = disk
@@ -43,7 +43,7 @@ class Model:
             self._plan(self.usage())
         return self
 
-    def settle(self) -> "Model":
+    def settle(self) -> Model:
         for _ in range(STEPS_MAX):
             usage = self.usage()
             if self._plan(usage) or self._swap(usage) or self._move(usage):

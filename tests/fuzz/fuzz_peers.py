@@ -141,7 +141,7 @@ def _is_set(message: Message, field: FieldDescriptor) -> bool:
 class WireReceiver:
     """A node as the world drives it; what comes to it goes through bytes, and a peer that talks nonsense is cut off."""
 
-    def __init__(self, cluster: "LyingCluster", node: int, core: NodeCore) -> None:
+    def __init__(self, cluster: LyingCluster, node: int, core: NodeCore) -> None:
         self._cluster = cluster
         self._node = node
         self._core = core
@@ -197,7 +197,7 @@ class Client(SimClient):
         """Bytes of the node came."""
         try:
             super().received(data)
-        except (AssertionError, AmqpError):
+        except AssertionError, AmqpError:
             self.drop()
 
 

@@ -42,7 +42,7 @@ PLAIN_NUMBERS = {"age_ms_max", "size"}
 def takes(parse: Callable[[str], object], text: str) -> bool:
     try:
         parse(text)
-    except (ValueError, argparse.ArgumentTypeError):
+    except ValueError, argparse.ArgumentTypeError:
         return False
     return True
 

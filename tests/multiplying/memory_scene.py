@@ -40,7 +40,7 @@ class Peer:
     """A client's socket. `on_data` gets what the node writes."""
 
     def __init__(
-        self, scene: "Scene", protocol: str, on_data: Callable[[bytes], object] = lambda _: None
+        self, scene: Scene, protocol: str, on_data: Callable[[bytes], object] = lambda _: None
     ) -> None:
         self._broker, self.on_data, self.error = scene.here, on_data, ""
         self.conn = scene.here.accept(self, protocol)
@@ -57,7 +57,7 @@ class Speaker:
     """A client of any dialect. Each request must succeed."""
 
     def __init__(
-        self, scene: "Scene", dialect: Dialect, name: str, user: str = "guest", vhost: str = "/"
+        self, scene: Scene, dialect: Dialect, name: str, user: str = "guest", vhost: str = "/"
     ) -> None:
         self.driver, self._scene, self._events = dialect.new_driver(), scene, []
         self._peer = Peer(

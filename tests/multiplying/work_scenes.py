@@ -138,7 +138,7 @@ class Shard(Replica):
             else:
                 return
 
-    def copy(self) -> "Shard":
+    def copy(self) -> Shard:
         other: Shard = super().copy()
         other.machine.live().count_all()
         other.run(commands.create_queue(0, Q, config()))  # what only the first use after a start does

@@ -37,7 +37,7 @@ class Client:
         write: takes bytes for the broker.
     """
 
-    def __init__(self, conn: int, write: "Callable[[Client, bytes], None]") -> None:
+    def __init__(self, conn: int, write: Callable[[Client, bytes], None]) -> None:
         self.conn = conn
         self.is_closed = False
         self.paused = False
@@ -59,7 +59,7 @@ class Client:
         """Send methods in one piece."""
         self.write(b"".join(method_frame(channel, method) for method in sent))
 
-    def login(self, *, user: str = "guest", vhost: str = "/", capabilities: tuple[str, ...] = ()) -> "Client":
+    def login(self, *, user: str = "guest", vhost: str = "/", capabilities: tuple[str, ...] = ()) -> Client:
         """Shake hands as far as the broker lets it."""
         properties: dict[str, Any] = {"capabilities": dict.fromkeys(capabilities, True)}
         self.write(b"AMQP\x00\x00\x09\x01")
@@ -68,7 +68,7 @@ class Client:
         self.send(0, methods.ConnectionTuneOk(2047, 131072, 60), methods.ConnectionOpen(vhost))
         return self
 
-    def open(self, channel: int = 1) -> "Client":
+    def open(self, channel: int = 1) -> Client:
         """Open a channel and discard what was received so far."""
         self.send(channel, methods.ChannelOpen())
         self.received.clear()

@@ -191,7 +191,7 @@ class Relay(Plain):
 class BackupClient:
     """Takes one backup after the other, from any node. It reads at its own pace, and sometimes goes away."""
 
-    def __init__(self, part: "Backups", name: str) -> None:
+    def __init__(self, part: Backups, name: str) -> None:
         self.part, self.run, self.rng = part, part.run, random.Random(f"{name} of {part.run.seed}")
         self.is_stopped = False
         self._base: Taken | None = None

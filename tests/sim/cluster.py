@@ -61,7 +61,7 @@ class SimClient(SimSocket):
 
     def __init__(
         self,
-        cluster: "SimCluster",
+        cluster: SimCluster,
         node: int,
         on_event: Callable[[ClientEvent], None] | None = None,
         on_gone: Callable[[], None] | None = None,
@@ -103,7 +103,7 @@ class SimMqttClient(SimSocket):
 
     def __init__(
         self,
-        cluster: "SimCluster",
+        cluster: SimCluster,
         node: int,
         on_packet: Callable[[Packet], None] | None = None,
         on_gone: Callable[[], None] | None = None,

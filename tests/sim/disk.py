@@ -41,7 +41,7 @@ class GroupImage:
     hollow_only: set[int] = field(default_factory=set)  # damaged rows of the log that have a hollow copy
     is_checkpoint_damaged: bool = False
 
-    def copy(self) -> "GroupImage":
+    def copy(self) -> GroupImage:
         """An independent image; entries are shared, they never change."""
         return GroupImage(
             self.snapshot,
@@ -141,14 +141,14 @@ class Images(dict[int, GroupImage]):
     def __missing__(self, group: int) -> GroupImage:
         return GroupImage(SnapshotMeta(0, 0, 0, Configuration(()), FIRST))
 
-    def copy(self) -> "Images":
+    def copy(self) -> Images:
         return Images({group: image.copy() for group, image in self.items()})
 
 
 class DiskView:
     """One group's log; implements cluster.interfaces.LogView."""
 
-    def __init__(self, disk: "Disk", group: int) -> None:
+    def __init__(self, disk: Disk, group: int) -> None:
         self._disk = disk
         self._group = group
 
@@ -379,7 +379,7 @@ class Disk:
     def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
         try:
             return self.entry_nowait(group, index).data[start:end]
-        except (KeyError, DamagedRow):
+        except KeyError, DamagedRow:
             return b""
 
     def release_entry(self, group: int, index: int) -> None:

@@ -32,7 +32,7 @@ ARGUMENTS: tuple[Table, ...] = (
 class WideFanout(Part):
     """A quarter of the queues has no audience, and gathers a backlog."""
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run)
         self._rng = rng
         self._names = tuple(f"wide{number}" for number in range(run.shards * rng.choice(QUEUES_PER_SHARD)))
@@ -83,7 +83,7 @@ class RepeatingPublisher(Publisher):
 class Audience(Actor):
     """Has a consumer on each of many queues, and mostly acks for all of them at once."""
 
-    def __init__(self, run: "Run", name: str, queues: tuple[str, ...]) -> None:
+    def __init__(self, run: Run, name: str, queues: tuple[str, ...]) -> None:
         super().__init__(run, name)
         self._queues = queues
         self._consumers: dict[int, str] = {}

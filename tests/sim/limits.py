@@ -212,7 +212,7 @@ class Limits:
     mqtt: MqttOptions = field(default_factory=MqttOptions)
 
     @classmethod
-    def drawn(cls, rng: random.Random) -> "Limits":
+    def drawn(cls, rng: random.Random) -> Limits:
         """The mixture of a seed."""
         limits = cls()
         for module, name, values in CONSTANTS:

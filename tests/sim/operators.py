@@ -45,7 +45,7 @@ EAGER = (
 class RollingUpgrade(Part):
     """The founders run an older release, under which all other parts can begin, and restart one after the other."""
 
-    def __init__(self, run: "Run", rng: random.Random, since: int) -> None:
+    def __init__(self, run: Run, rng: random.Random, since: int) -> None:
         super().__init__(run)
         self._rng = rng
         run.old_version = rng.choice([each for each in run.OLD_VERSIONS if each >= since])
@@ -75,7 +75,7 @@ class RollingUpgrade(Part):
 class Policies(Part):
     """A policy for all queues comes, changes and goes. Any other policy displaces it."""
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run)
         self._rng = rng
         self._is_calm = False
@@ -121,7 +121,7 @@ class Hollowing(Part):
     Not for a calm run, which needs a log of the usual length.
     """
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run)
         run.limits.constants += [(module, name, rng.choice(values)) for module, name, values in EAGER]
 

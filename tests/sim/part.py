@@ -26,7 +26,7 @@ class Part:
 
     since = FIRST
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self.run = run
 
     def patches(self) -> AbstractContextManager[object]:
@@ -43,7 +43,7 @@ class Part:
     def prepare(self) -> None:
         """The queues exist. It may let time pass, since no part has its clients yet."""
 
-    def cast(self) -> "list[Actor]":
+    def cast(self) -> list[Actor]:
         """Create the clients. The run stops those that are returned."""
         return []
 
@@ -53,13 +53,13 @@ class Part:
     def play(self) -> None:
         """The faults have begun."""
 
-    def check_node(self, sim: "SimNode") -> None:
+    def check_node(self, sim: SimNode) -> None:
         """Something has happened to a running node."""
 
     def calm_down(self) -> None:
         """The faults have stopped, or only one stays. Publishers stop. It may be called twice."""
 
-    def demand_service(self, topology: "BadTopology") -> None:
+    def demand_service(self, topology: BadTopology) -> None:
         """One fault stays, and the other nodes must serve."""
 
     def settle(self) -> None:
@@ -74,5 +74,5 @@ class Part:
     def conclude(self) -> None:
         """The run's own cluster is of no more use."""
 
-    def check_restore(self, cluster: "SimCluster", client: "SimClient", taken: "Taken") -> None:
+    def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """A backup of the run was restored into this cluster."""

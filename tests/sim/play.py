@@ -21,7 +21,7 @@ class Play(Part):
     """It lasts for `events`, or for `ms`. So does the quiet time before the faults, in which queues get a past."""
 
     def __init__(
-        self, run: "Run", events: int = 0, *, ms: int = 0, quiet_events: int = 0, quiet_ms: int = 0
+        self, run: Run, events: int = 0, *, ms: int = 0, quiet_events: int = 0, quiet_ms: int = 0
     ) -> None:
         super().__init__(run)
         if not run.has_fixed_members:

@@ -87,7 +87,7 @@ class Purges(Part):
 class ExclusiveQueues(Part):
     """`chance`: that it has clients."""
 
-    def __init__(self, run: "Run", chance: float = 1) -> None:
+    def __init__(self, run: Run, chance: float = 1) -> None:
         super().__init__(run)
         self._chance = chance
         self._lives: list[tuple[str, object]] = []
@@ -125,7 +125,7 @@ class ExclusiveQueues(Part):
 class Declarations(Part):
     """`chance`: that it has clients."""
 
-    def __init__(self, run: "Run", chance: float = 1) -> None:
+    def __init__(self, run: Run, chance: float = 1) -> None:
         super().__init__(run)
         self._chance = chance
 

@@ -493,7 +493,7 @@ class Run:
         self.world.wake(self.world.nodes[core.node_id])
         try:
             self.world.run(until_ms=self.world.now_ms + 5_000)
-        except (UnknownCommand, PeerProtocolError):  # who applies it stops; who is sent it does not take it
+        except UnknownCommand, PeerProtocolError:  # who applies it stops; who is sent it does not take it
             return
         raise Violation("newer command passed over", "nobody stopped at it")
 

@@ -20,7 +20,7 @@ class SimSocket(ABC):
     kind = NETWORK
     is_closed_by_node = False
 
-    def __init__(self, cluster: "SimCluster", node: int, on_gone: Callable[[], None] | None) -> None:
+    def __init__(self, cluster: SimCluster, node: int, on_gone: Callable[[], None] | None) -> None:
         self.cluster = cluster
         self.node = node
         self.boot = cluster.world.machines[node].boot
@@ -30,7 +30,7 @@ class SimSocket(ABC):
         self._paused: list[bytes] | None = None
 
     @abstractmethod
-    def session_type(self, core: "NodeCore") -> Callable[..., "ClientSession"]:
+    def session_type(self, core: NodeCore) -> Callable[..., ClientSession]:
         """What the node's listener makes of the socket."""
 
     @abstractmethod

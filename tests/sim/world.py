@@ -101,7 +101,7 @@ class World:
         handshake: an attempt has reached the other node; whether both accept the link.
     """
 
-    def __init__(self, seed: int, nodes: int, start: Callable[["World", SimNode], Process]) -> None:
+    def __init__(self, seed: int, nodes: int, start: Callable[[World, SimNode], Process]) -> None:
         """Args: start: makes the process of a node from its disk; called at each start."""
         self.random = random.Random(seed)
         self.now_ms = START_MS

@@ -119,7 +119,7 @@ class Harness:
         self.writer._flusher.abandon()
         self.close()
 
-    def reopen(self) -> "Harness":
+    def reopen(self) -> Harness:
         """The same directory in a new life."""
         self.close()
         return Harness(self.path, **self._options)

@@ -145,7 +145,7 @@ def content_of(logs: LmdbStore, *, is_alone: bool = False) -> dict[tuple[int, An
         for index in range(1, LAST + 1):
             try:
                 found[group, index] = log.entry(index)
-            except (CorruptRow, KeyError):
+            except CorruptRow, KeyError:
                 if is_alone and log.snapshot_meta().index < index <= log.last_index():
                     raise
                 found[group, index] = None

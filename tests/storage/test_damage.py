@@ -70,7 +70,7 @@ def outcome(act: Callable[[], bool]) -> str:
         os.dup2(os.open(os.devnull, os.O_WRONLY), 2)
         try:
             code = 0 if act() else 1
-        except (DamagedStore, KeyError):
+        except DamagedStore, KeyError:
             code = 2
         except BaseException:
             code = 3

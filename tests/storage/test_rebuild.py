@@ -192,7 +192,7 @@ def test_no_lost_page_of_lmdb_goes_unnoticed(store: Path, tmp_path: Path) -> Non
             os.pwrite(file.fileno(), bytes(4096), at)
         try:
             outcomes.append(rebuilt(copy))
-        except (StoreError, lmdb.Error, ValueError):
+        except StoreError, lmdb.Error, ValueError:
             assert not copy.exists()
         else:
             check(copy, outcomes[-1])

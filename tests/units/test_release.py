@@ -119,7 +119,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Readings:
 def read(parse: Callable[[str], object], text: str) -> object:
     try:
         return parse(text)
-    except (ValueError, argparse.ArgumentTypeError, ConfigError):
+    except ValueError, argparse.ArgumentTypeError, ConfigError:
         return None
 
 

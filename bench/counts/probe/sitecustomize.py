@@ -61,8 +61,6 @@ def install() -> None:
     threading.Thread(target=serve, args=(listener, count), daemon=True).start()
     if count is envelopes:
         return
-    if sys.version_info < (3, 12):  # from then on, one profile covers all threads
-        threading.setprofile(profile_this_thread)
     profile_this_thread()
 
 

@@ -72,7 +72,7 @@ def _receive(client: Client) -> dict[str, str]:
         fields = client.receive()
     except OSError:
         return {FAILURE: "not delivered"}
-    except (AmqpError, AssertionError, ValueError, LookupError):
+    except AmqpError, AssertionError, ValueError, LookupError:
         return {FAILURE: "malformed"}
     return {_cut(name): _cut(_typed(fields[name])) for name in sorted(fields)}
 

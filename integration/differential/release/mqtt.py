@@ -144,5 +144,5 @@ class Story:
     def _noting_the_close(self) -> Iterator[None]:
         try:
             yield
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             self._lines.append("closed")

@@ -85,7 +85,7 @@ class Discovery(JwksUrl):
         try:
             document = json.loads(body)
             url = document["jwks_uri"]
-        except (ValueError, RecursionError, KeyError, TypeError):
+        except ValueError, RecursionError, KeyError, TypeError:
             raise KeysError(
                 f"{self._url} is no discovery document with a jwks_uri: see oauth_issuer"
             ) from None

@@ -7,7 +7,7 @@ secret of HS256. A token without a signature fits no key.
 import json
 import re
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import jwt
 from cryptography import x509
@@ -29,7 +29,7 @@ _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)
 _JWK_PUBLIC_FIELDS: Final = ("kty", "crv", "n", "e", "x", "y")
 _UAA_ALGORITHMS: Final = {"SHA256withRSA": "RS256", "SHA384withRSA": "RS384", "SHA512withRSA": "RS512"}
 
-PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
+type PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
 
 class KeysError(Exception):
@@ -66,7 +66,7 @@ def _read_pem(data: bytes) -> list[Key]:
                 public: Any = x509.load_pem_x509_certificate(block[0]).public_key()
             else:
                 public = load_pem_public_key(block[0])
-        except (ValueError, UnsupportedAlgorithm):
+        except ValueError, UnsupportedAlgorithm:
             raise KeysError("there is a key in it that cannot be read") from None
         if algorithms := _algorithms(public):
             keys.append(Key(None, public, algorithms))
@@ -77,7 +77,7 @@ def _read_jwks(data: bytes) -> list[Key]:
     try:
         document = json.loads(data)
         entries = [document] if "kty" in document else document["keys"]
-    except (ValueError, RecursionError, KeyError, TypeError):
+    except ValueError, RecursionError, KeyError, TypeError:
         raise KeysError("it is neither PEM nor a JSON Web Key Set") from None
     members = [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []
     return [key for each in members if (key := _read_jwk(each)) is not None]
@@ -90,7 +90,7 @@ def _read_jwk(member: dict[str, Any]) -> Key | None:
         return None
     try:
         public = _public_key(member)
-    except (jwt.PyJWTError, ValueError, TypeError, AttributeError, UnsupportedAlgorithm):
+    except jwt.PyJWTError, ValueError, TypeError, AttributeError, UnsupportedAlgorithm:
         return None
     algorithm = _UAA_ALGORITHMS.get(str(algorithm), algorithm)
     algorithms = tuple(each for each in _algorithms(public) if algorithm in (None, each))

@@ -45,7 +45,7 @@ def discovery_url(*, issuer: str, path: str) -> str:
     return f"{url}{'&' if '?' in path else '?'}{query}" if query else url
 
 
-def converse(
+def converse[T](
     url: str, ca_file: Path | None, talk: Callable[[aiohttp.ClientSession], Coroutine[Any, Any, T]]
 ) -> T:
     """Run the requests of `talk` to the server of `url`. Blocks its thread. Raises ProviderError."""

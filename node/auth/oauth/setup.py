@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from node.auth.oauth.tokens import TokenVerifier
 
 
-def make_token_verifier(config: Config) -> "TokenVerifier | None":
+def make_token_verifier(config: Config) -> TokenVerifier | None:
     """None: OAuth 2 is not configured. Raises ConfigError."""
     if not config.oauth_resource_server_id:
         return None
@@ -18,7 +18,7 @@ def make_token_verifier(config: Config) -> "TokenVerifier | None":
     return configured_verifier(config)
 
 
-def make_sign_on(config: Config) -> "SignOn | None":
+def make_sign_on(config: Config) -> SignOn | None:
     """None: single sign-on is not configured."""
     if not config.sso_client_id:
         return None

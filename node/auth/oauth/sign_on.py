@@ -132,7 +132,7 @@ class SignOn:
         """Other clients may have tokens of any issuer, but nobody signs in with one. The API checks all the rest."""
         try:
             claims = jwt.decode(token, options={"verify_signature": False})
-        except (jwt.PyJWTError, ValueError, RecursionError):
+        except jwt.PyJWTError, ValueError, RecursionError:
             return  # no login takes it
         if refusal := check_issuer(claims, self._config.named_token_issuers):
             raise GrantRefused(f"the node refuses the login: {refusal}")
@@ -226,6 +226,6 @@ def _read_object(body: bytes) -> Json:
     """Empty if it is no JSON object."""
     try:
         value = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}

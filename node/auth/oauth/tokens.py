@@ -40,7 +40,7 @@ WARNING_PERIOD_S: Final = 600.0
 _JWT_DECODE_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
 
 
-def configured_verifier(config: Config) -> "TokenVerifier":
+def configured_verifier(config: Config) -> TokenVerifier:
     """Raises ConfigError."""
     if unknown := [name for name in config.oauth_algorithms if name not in ALGORITHMS]:
         logger.warning(
@@ -162,7 +162,7 @@ class TokenVerifier:
             return self._identity(claims, user)
         except jwt.ImmatureSignatureError:
             return "its token is not valid yet: compare the clocks, or raise oauth_leeway_s"
-        except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError):
+        except jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError:
             return "its token is malformed"
 
     def _verified_claims(

@@ -143,7 +143,7 @@ class LdapDirectory:
         return found.dns[0] if found is not None and len(found.dns) == 1 else ""
 
 
-def _read(config: Config, setting: str, read: Callable[[str], T]) -> T:
+def _read[T](config: Config, setting: str, read: Callable[[str], T]) -> T:
     try:
         return read(getattr(config, setting))
     except ValueError as error:

@@ -88,7 +88,7 @@ class RemoteServer:
             principal, account.tags, self.backend.open_kinds, has_topics=self.backend.has_topics
         )
 
-    def start(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """A task that ends with the node."""
         task = asyncio.create_task(work)
         self._tasks.add(task)
@@ -126,17 +126,17 @@ class RemoteServer:
 
     # Questions
 
-    async def decide(self, principal: "Principal", question: AccessQuestion) -> _Verdict | None:
+    async def decide(self, principal: Principal, question: AccessQuestion) -> _Verdict | None:
         """None: the server has not decided."""
         return await self._await_verdict(*self._prepare_access_check(principal, question))
 
-    def renew(self, principal: "Principal", question: AccessQuestion) -> "_Verdict | _Request | None":
+    def renew(self, principal: Principal, question: AccessQuestion) -> _Verdict | _Request | None:
         """The cached verdict or a request for one, without waiting. None: the server is down, and is being tried."""
         key, submit = self._prepare_access_check(principal, question)
         return self._cached(key) or self._requests.get(key) or (None if self._is_probing else submit())
 
     def _prepare_access_check(
-        self, principal: "Principal", question: AccessQuestion
+        self, principal: Principal, question: AccessQuestion
     ) -> tuple[bytes, Callable[[], _Request]]:
         account, client_id = principal.account, principal.client_id
         address = principal.address if question.kind == "vhost" else ""
@@ -168,7 +168,7 @@ class RemoteServer:
         return _result_of(request)
 
     def _submit(
-        self, key: bytes, queue: "FairQueue[_Verdict | None]", lane: str, work: _Work, weight: int
+        self, key: bytes, queue: FairQueue[_Verdict | None], lane: str, work: _Work, weight: int
     ) -> _Request:
         """It waits for its turn as long as it may then run. If the server goes down meanwhile, it never runs."""
         now_s, is_probe = asyncio.get_running_loop().time, self.is_down
@@ -296,7 +296,7 @@ class Principal:
             _put_bounded(self._revoked, question, None, CACHED_ANSWERS_MAX)
 
 
-async def decided(grant: object, check: Callable[[], T]) -> T:
+async def decided[T](grant: object, check: Callable[[], T]) -> T:
     """As `node.session.access.remote_checks.decided`, for a request of the HTTP API. Raises Unavailable."""
     if not isinstance(grant, RemoteGrant):
         return check()
@@ -316,7 +316,7 @@ def _result_of(request: _Request) -> _Verdict | None:
     return request.result() if request.done() and not request.cancelled() else None
 
 
-def _put_bounded(cache: OrderedDict[Any, T], key: object, value: T, size_max: int) -> None:
+def _put_bounded[T](cache: OrderedDict[Any, T], key: object, value: T, size_max: int) -> None:
     cache[key] = value
     cache.move_to_end(key)
     if len(cache) > size_max:

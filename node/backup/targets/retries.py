@@ -41,7 +41,7 @@ class Retries:
         self._request_began_at: float | None = None
         self._reported_at: float | None = None
 
-    def for_cleanup(self) -> "Retries":
+    def for_cleanup(self) -> Retries:
         """For tidying up, which is not worth a wait."""
         return Retries(lambda _: None, min(CLEANUP_ATTEMPTS_MAX, self._attempts_max or CLEANUP_ATTEMPTS_MAX))
 

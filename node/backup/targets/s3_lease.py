@@ -35,7 +35,7 @@ class Lease:
         self._ended = threading.Event()
         self._renewer = threading.Thread(target=self._renew_until_ended, daemon=True)
 
-    def __enter__(self) -> "Lease":
+    def __enter__(self) -> Lease:
         self._write(self._objects)
         try:
             self._evict_expired()

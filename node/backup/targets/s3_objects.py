@@ -72,7 +72,7 @@ class Objects:
         download = _Download(partial(self.client.get_object, Bucket=self.bucket, Key=self.prefix + name))
         return self.retries.run(partial(self._download, name, download))
 
-    def _download(self, name: str, download: "_Download") -> bytes | None:
+    def _download(self, name: str, download: _Download) -> bytes | None:
         try:
             with translate_errors(f"{self}/{name}"):
                 try:

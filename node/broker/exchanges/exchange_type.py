@@ -5,7 +5,7 @@ exchange, and caches the routes.
 """
 
 from collections.abc import Collection, Hashable, Sequence
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 from node.broker.argument_tables import Arguments
 from node.broker.exchanges.routable import RoutableMessage
@@ -32,7 +32,7 @@ class BindingView(Protocol):
 BindingT = TypeVar("BindingT", bound=BindingView)
 
 
-class ExchangeType(Generic[BindingT]):
+class ExchangeType[BindingT: BindingView]:
     """A type of exchange. An instance is the matcher of one exchange: it selects the bindings for a message.
 
     Args:
@@ -51,7 +51,7 @@ class ExchangeType(Generic[BindingT]):
 
     name: ClassVar[str]
     since: ClassVar[int]
-    by_name: ClassVar[dict[str, type["ExchangeType[Any]"]]] = {}
+    by_name: ClassVar[dict[str, type[ExchangeType[Any]]]] = {}
     fixed_arguments: ClassVar[tuple[str, ...]] = ()
     uses_routing_key = True
     uses_message = False
@@ -70,7 +70,7 @@ class ExchangeType(Generic[BindingT]):
         ExchangeType.by_name[name] = cls
 
     @staticmethod
-    def find(name: str, version: int = NEWEST) -> type["ExchangeType[Any]"]:
+    def find(name: str, version: int = NEWEST) -> type[ExchangeType[Any]]:
         """The type of this name. Raises 406 if the behaviour version does not have it."""
         exchange_type = ExchangeType.by_name.get(name)
         if exchange_type is None or version < exchange_type.since:
@@ -82,7 +82,7 @@ class ExchangeType(Generic[BindingT]):
         """Raise 406 if the arguments of a new exchange are invalid for this type in this version."""
 
     @classmethod
-    def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> "ExchangeType[BindingT]":
+    def matcher(cls, arguments: Arguments, bindings: Collection[BindingT]) -> ExchangeType[BindingT]:
         """Make the matcher of a new exchange. Its arguments were checked before."""
         return cls(arguments, bindings)
 

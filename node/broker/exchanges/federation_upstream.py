@@ -37,7 +37,7 @@ class Site(NamedTuple):
     def as_hop(self) -> dict[str, Any]:
         return {"cluster-name": self.cluster_name, "cluster-id": self.cluster_id, "vhost": self.vhost}
 
-    def aliased(self) -> "Site":
+    def aliased(self) -> Site:
         return self._replace(cluster_name=f"{self.cluster_name} {self.cluster_id}")
 
     def is_on(self, path: list[Any]) -> bool:

@@ -6,7 +6,7 @@ exponential in the number of `#`, and following all paths word by word would cos
 """
 
 from collections.abc import Collection, Hashable, Iterable, Iterator
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 from node.broker.compact import SmallSet, intern_text, with_item, without_item
 from node.sizes import CountedByOwner
@@ -25,7 +25,7 @@ These are the positions before each word, the first positions of the keys, and t
 """
 
 
-class TrieNode(CountedByOwner, Generic[T]):
+class TrieNode[T](CountedByOwner):
     """`signature` is for the trie's owner: see `signature_of`."""
 
     __slots__ = ("bound", "children", "is_hash", "signature")
@@ -37,7 +37,7 @@ class TrieNode(CountedByOwner, Generic[T]):
         self.signature: Hashable = None
 
 
-class TopicTrie(Generic[T]):
+class TopicTrie[T]:
     """`visit_count`: of the nodes, by the last lookup."""
 
     __slots__ = ("root", "visit_count")
@@ -148,7 +148,7 @@ def key_masks(keys: Iterable[str]) -> Iterator[KeyMasks]:
         yield masks, starts, ends
 
 
-def _reach(reached: dict[TrieNode[T], None], node: TrieNode[T] | None) -> None:
+def _reach[T](reached: dict[TrieNode[T], None], node: TrieNode[T] | None) -> None:
     """Add a node to the reached ones. If `#` follows, add that node too, because `#` needs no word."""
     while node is not None and node not in reached:
         reached[node] = None

@@ -598,7 +598,7 @@ def are_valid(data: bytes, offset: int) -> bool:
         start, offset = offset + _HEAD.size, offset + _HEAD.size + size
         try:
             values = unpack_fields(FIELD_FORMATS[kind], data, start)
-        except (struct.error, IndexError):
+        except struct.error, IndexError:
             return False
         if pack_fields(FIELD_FORMATS[kind], tuple(values)) != data[start:offset]:
             return False

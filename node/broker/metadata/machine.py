@@ -140,7 +140,7 @@ class MetadataMachine(MetadataParts):
 
     # -- cluster.replication.state_machine.StateMachine
 
-    def blank(self) -> "MetadataMachine":
+    def blank(self) -> MetadataMachine:
         return MetadataMachine(self._local_node)
 
     def understands(self, data: bytes, offset: int) -> bool:

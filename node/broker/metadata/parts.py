@@ -66,7 +66,7 @@ class MetadataParts:
             MqttCommands(context, self.topology, self.limits, self.subscribers),
         )
 
-    def _adopt_parts(self, other: "MetadataParts") -> None:
+    def _adopt_parts(self, other: MetadataParts) -> None:
         other._context.succeed(self._context)
         self._context = other._context
         del other._context

@@ -15,7 +15,7 @@ T = TypeVar("T")
 STEP_ITEMS: Final = 64
 
 
-def each_in_steps(items: Iterable[T], action: Callable[[T], object]) -> Steps[None]:
+def each_in_steps[T](items: Iterable[T], action: Callable[[T], object]) -> Steps[None]:
     """It walks a copy, and does not pause for a few."""
     for number, item in enumerate(list(items), 1):
         action(item)
@@ -23,7 +23,7 @@ def each_in_steps(items: Iterable[T], action: Callable[[T], object]) -> Steps[No
             yield
 
 
-def slices_of(items: Iterable[T]) -> Iterator[list[T]]:
+def slices_of[T](items: Iterable[T]) -> Iterator[list[T]]:
     """The items of one step at a time."""
     rest = iter(items)
     while part := list(islice(rest, STEP_ITEMS)):

@@ -124,7 +124,7 @@ def first_waiting(queue: Queue) -> Run | None:
     return min(ahead, default=None)
 
 
-def empty_steps(steps: Steps[T]) -> Generator[list[BrowsedRun], None, T]:
+def empty_steps[T](steps: Steps[T]) -> Generator[list[BrowsedRun], None, T]:
     """Run work that finds no messages within a browse."""
     try:
         while True:

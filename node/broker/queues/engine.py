@@ -170,7 +170,7 @@ class Engine:
         self.enqueued = 0
         self.published, self.effects.delivered = new_counts(), new_counts()
 
-    def succeed(self, old: "Engine") -> None:
+    def succeed(self, old: Engine) -> None:
         """Take the place of another engine, towards all who get its effects or observe it."""
         effects = old.effects
         effects.unreported_overflows, effects.delivered = (
@@ -398,7 +398,7 @@ class Engine:
     def rearm(self) -> None:
         """Restore the invariant of `timers` for the queues in `retimed`."""
         for uid in self.retimed:
-            queue = self.queues[uid] if uid in self.queues else None  # noqa: SIM401 - `get` is a call
+            queue = self.queues[uid] if uid in self.queues else None
             if queue is None:
                 continue
             if queue.delayed.count and queue.settings.is_fair:

@@ -6,7 +6,7 @@ enforces the limits and releases entries for all kinds.
 
 from abc import abstractmethod
 from collections.abc import Iterable, Sequence
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar, TypeVar
 
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
@@ -31,7 +31,7 @@ Blocks = dict[tuple[int, int], dict[int, bytes]]
 """The values of rows: by section and priority, then by number."""
 
 
-class Kind(Generic[Q, E]):
+class Kind[Q, E]:
     """A kind holds its own state, and overrides what it needs.
 
     Attributes:

@@ -138,7 +138,7 @@ class QueueMachine:
     def relayed(self, nodes: Container[int]) -> None:
         self._engine.effects.relayed = nodes
 
-    def blank(self) -> "QueueMachine":
+    def blank(self) -> QueueMachine:
         return type(self)(self._engine.effects.local_node)
 
     def watch_exits(self, observer: Callable[[Queue, Departure], None], reasons: Collection[Exit]) -> None:
@@ -328,7 +328,7 @@ class QueueMachine:
             own.clear()
         self._on_loaded()
 
-    def adopt(self, loaded: "QueueMachine") -> None:
+    def adopt(self, loaded: QueueMachine) -> None:
         loaded._engine.succeed(self._engine)
         self._engine, self._parts, self._handlers = loaded._engine, loaded._parts, loaded._handlers
         self._on_loaded()

@@ -208,7 +208,7 @@ class Timeline(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class _TracedMessage:
-    observer: "Observer"
+    observer: Observer
     name: tuple[int, int, int, int]
     trace_flag: TraceFlag
     at_ms: int  # of its last step

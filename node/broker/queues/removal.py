@@ -22,7 +22,7 @@ class Removal(NamedTuple):
         return _REMOVAL_STRUCT.pack(*self)
 
     @classmethod
-    def of(cls, reply: int | bytes) -> "Removal":
+    def of(cls, reply: int | bytes) -> Removal:
         """Read what `as_reply` has made."""
         return cls(reply, reply) if isinstance(reply, int) else cls(*_REMOVAL_STRUCT.unpack(reply))
 

@@ -42,6 +42,6 @@ def are_valid(data: bytes, offset: int) -> bool:
                 if record
             ):
                 return False
-    except (UnknownCommand, MalformedCommand, struct.error):
+    except UnknownCommand, MalformedCommand, struct.error:
         return False
     return True

@@ -5,7 +5,7 @@ The pattern, each lookaround and each atomic group ends in a `Goal` of its own. 
 
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.broker.regex import syntax_tree
 from node.broker.regex.charsets import ANY, Charset
@@ -20,7 +20,7 @@ SIZE_MAX: Final = 10_000
 class Goal:
     """Args: following: where the pattern continues after an atomic group."""
 
-    following: "Node | None" = None
+    following: Node | None = None
     is_behind: bool = False
 
 
@@ -29,14 +29,14 @@ class ConsumeCharacter:
     """Reads one character. Args: bit: of its charset in `Nfa.charsets`."""
 
     bit: int
-    following: "Node"
+    following: Node
 
 
 @dataclass(slots=True, eq=False)
 class Split:
     """Args: branches: the preferred one first; goal: the innermost one around this node."""
 
-    branches: list["Node"]
+    branches: list[Node]
     goal: Goal
 
 
@@ -45,7 +45,7 @@ class LoopEntry:
     """Begins an iteration of a loop."""
 
     loop: Split
-    following: "Node"
+    following: Node
 
 
 @dataclass(slots=True, eq=False)
@@ -53,20 +53,20 @@ class LoopBack:
     """Ends an iteration. One that has read nothing leaves the loop, as in PCRE."""
 
     loop: Split
-    following: "Node"
+    following: Node
 
 
 @dataclass(slots=True, eq=False)
 class Assert:
     """Continues if a lookaround matches here, or (`is_negated`) if it does not."""
 
-    start: "Node"
+    start: Node
     goal: Goal
     is_negated: bool
-    following: "Node"
+    following: Node
 
 
-Node: TypeAlias = Goal | ConsumeCharacter | Split | LoopEntry | LoopBack | Assert
+type Node = Goal | ConsumeCharacter | Split | LoopEntry | LoopBack | Assert
 
 
 class Nfa:

@@ -1,7 +1,7 @@
 """The syntax tree of a pattern. Anchors and word boundaries need no nodes of their own: they are lookarounds."""
 
 from dataclasses import dataclass, replace
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.broker.regex.charsets import ANY, ESCAPE_CLASSES, NEWLINE, Charset, complement, single
 
@@ -21,21 +21,21 @@ class Character:
 
 @dataclass(slots=True, frozen=True)
 class Concatenation:
-    items: tuple["Tree", ...]
+    items: tuple[Tree, ...]
 
 
 @dataclass(slots=True, frozen=True)
 class Alternation:
     """Earlier options are preferred."""
 
-    options: tuple["Tree", ...]
+    options: tuple[Tree, ...]
 
 
 @dataclass(slots=True, frozen=True)
 class Repeat:
     """Args: max_count: None for no bound; is_lazy: prefers fewer repetitions."""
 
-    body: "Tree"
+    body: Tree
     min_count: int
     max_count: int | None
     is_lazy: bool = False
@@ -45,19 +45,19 @@ class Repeat:
 class Atomic:
     """Only the preferred match of the body counts, whatever follows."""
 
-    body: "Tree"
+    body: Tree
 
 
 @dataclass(slots=True, frozen=True)
 class Lookaround:
     """A zero-width assertion that the body matches from here on, or (`is_behind`) up to here."""
 
-    body: "Tree"
+    body: Tree
     is_behind: bool = False
     is_negated: bool = False
 
 
-Tree: TypeAlias = Character | Concatenation | Alternation | Repeat | Atomic | Lookaround
+type Tree = Character | Concatenation | Alternation | Repeat | Atomic | Lookaround
 
 
 def hashable_key(tree: Tree) -> tuple[object, ...]:

@@ -6,13 +6,13 @@ it yields each recursive call, and receives its result.
 """
 
 from collections.abc import Generator
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
-Call: TypeAlias = Generator["Call[Any]", Any, T]
+type Call[T] = Generator["Call[Any]", Any, T]
 
 
-def run(call: Call[T]) -> T:
+def run[T](call: Call[T]) -> T:
     """Evaluate a call. An exception ends all pending calls: none of them can catch it."""
     callers: list[Call[Any]] = []
     result: Any = None

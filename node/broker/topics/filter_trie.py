@@ -1,7 +1,7 @@
 """Finds the topic filters that match a topic."""
 
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from node.broker.topics import radix
 
@@ -42,7 +42,7 @@ class _SingleItemMapping(Mapping[K, V]):
         return {self._key: self._value}.values()
 
 
-class FilterTrie(Generic[K, V]):
+class FilterTrie[K, V]:
     """Valid filters without a `$share` prefix, each with values by key.
 
     Most filters are a topic, or a prefix such as `devices/17/#`. These are found by their text, which takes less memory

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from itertools import islice
 from types import MappingProxyType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, TypeVar
 
 V = TypeVar("V")
 
@@ -31,7 +31,7 @@ class Branches(dict[str, "Node[V]"]):
         self.count = 0  # of the values at any depth
 
 
-class Node(Generic[V]):
+class Node[V]:
     __slots__ = ("branches", "tail", "value")
 
     def __init__(self, tail: str = "") -> None:
@@ -52,7 +52,7 @@ class Node(Generic[V]):
         return self.count_below + (self.value is not None)
 
 
-def descend(root: Node[V], path: str) -> tuple[list[tuple[Node[V], str]], Node[V], str]:
+def descend[V](root: Node[V], path: str) -> tuple[list[tuple[Node[V], str]], Node[V], str]:
     """Follow `path` as far as whole nodes match.
 
     Returns the steps taken (a parent and its child's level), the node reached, and the rest of
@@ -71,12 +71,12 @@ def descend(root: Node[V], path: str) -> tuple[list[tuple[Node[V], str]], Node[V
     return steps, node, text[at:-1]
 
 
-def get(root: Node[V], path: str) -> V | None:
+def get[V](root: Node[V], path: str) -> V | None:
     _, node, rest = descend(root, path)
     return None if rest else node.value
 
 
-def put(root: Node[V], path: str, value: V, add_level: AddLevel = insort) -> None:
+def put[V](root: Node[V], path: str, value: V, add_level: AddLevel = insort) -> None:
     """With `list.append` to add levels, only `put` and `get` work until `sort_levels` has run."""
     steps, node, rest = descend(root, path)
     while rest:
@@ -88,7 +88,7 @@ def put(root: Node[V], path: str, value: V, add_level: AddLevel = insort) -> Non
     node.value = value
 
 
-def sort_levels(root: Node[V]) -> Iterator[None]:
+def sort_levels[V](root: Node[V]) -> Iterator[None]:
     """It yields between short steps."""
     unsorted = [iter([root])]
     while unsorted:
@@ -113,7 +113,9 @@ def _merge_sort(levels: list[str]) -> Iterator[None]:
         yield
 
 
-def _add_or_split_child(parent: Node[V], level: str, tail: str, add_level: AddLevel) -> tuple[Node[V], str]:
+def _add_or_split_child[V](
+    parent: Node[V], level: str, tail: str, add_level: AddLevel
+) -> tuple[Node[V], str]:
     """Add a child, or split one where it departs from `tail`. Returns it and the tail's rest."""
     old = parent.children.get(level)
     if old is None:
@@ -134,7 +136,7 @@ def _add_or_split_child(parent: Node[V], level: str, tail: str, add_level: AddLe
     return fork, tail[shared:]
 
 
-def _attach(parent: Node[V], level: str, child: Node[V], add_level: AddLevel) -> None:
+def _attach[V](parent: Node[V], level: str, child: Node[V], add_level: AddLevel) -> None:
     if parent.branches is None:
         parent.branches = Branches()
     parent.branches[level] = child
@@ -142,11 +144,11 @@ def _attach(parent: Node[V], level: str, child: Node[V], add_level: AddLevel) ->
     add_level(parent.branches.levels, level)
 
 
-def pop(root: Node[V], path: str) -> V | None:
+def pop[V](root: Node[V], path: str) -> V | None:
     return _pop(root, path, lambda branches, level: branches.levels.pop(bisect_left(branches.levels, level)))
 
 
-def pop_all(root: Node[V], paths: Iterable[str]) -> None:
+def pop_all[V](root: Node[V], paths: Iterable[str]) -> None:
     """Like `pop` for each, which would move the levels of all siblings each time."""
     thinned: dict[int, Branches[V]] = {}
     for path in paths:
@@ -155,7 +157,7 @@ def pop_all(root: Node[V], paths: Iterable[str]) -> None:
         branches.levels = list(filter(branches.__contains__, branches.levels))
 
 
-def _pop(root: Node[V], path: str, unlist: Callable[[Branches[V], str], object]) -> V | None:
+def _pop[V](root: Node[V], path: str, unlist: Callable[[Branches[V], str], object]) -> V | None:
     steps, node, rest = descend(root, path)
     if rest or node.value is None:
         return None
@@ -175,13 +177,13 @@ def _pop(root: Node[V], path: str, unlist: Callable[[Branches[V], str], object])
     return value
 
 
-def _add_to_counts(steps: list[tuple[Node[V], str]], change: int) -> None:
+def _add_to_counts[V](steps: list[tuple[Node[V], str]], change: int) -> None:
     for parent, _ in steps:
         assert parent.branches
         parent.branches.count += change
 
 
-def paths(root: Node[V]) -> Iterator[str]:
+def paths[V](root: Node[V]) -> Iterator[str]:
     """The paths that have a value."""
     stack = [(level, child) for level, child in root.children.items()]
     while stack:

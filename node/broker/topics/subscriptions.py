@@ -42,7 +42,7 @@ class Subscription(NamedTuple):
 
     @staticmethod
     @lru_cache(CACHED_OPTIONS_MAX)
-    def unpack(bits: int) -> "Subscription":
+    def unpack(bits: int) -> Subscription:
         return Subscription(bits & 3, bool(bits & 4), bool(bits & 8), bits >> 4)
 
 

@@ -3,7 +3,7 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from node.broker.topics import radix
 from node.broker.topics.radix import Node
@@ -11,7 +11,7 @@ from node.broker.topics.radix import Node
 V = TypeVar("V")
 
 
-class TopicTree(Generic[V]):
+class TopicTree[V]:
     """A value, which is not None, for each topic name.
 
     Topics are ordered as the lists of their levels. The tree must not change during an iteration.
@@ -118,7 +118,9 @@ class TopicTree(Generic[V]):
                 yield (level, None, child.count) if child.tail else (level, child.value, child.count_below)
 
 
-def _candidates(node: Node[V], wanted: Sequence[str], start: Sequence[str]) -> Iterator[tuple[str, Node[V]]]:
+def _candidates[V](
+    node: Node[V], wanted: Sequence[str], start: Sequence[str]
+) -> Iterator[tuple[str, Node[V]]]:
     """The children that may match. `wanted` and `start` each hold one level, or none."""
     if not node.branches:
         return

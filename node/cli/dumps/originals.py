@@ -42,7 +42,7 @@ def with_edited_original(properties: bytes, body: bytes) -> bytes:
     plain = _stored(with_header_fields(edited.header, others)[_PROPERTIES_AT:], body)
     try:
         original = _merge(_sections_before_body(tagged[5:]), plain)
-    except (ValueError, SoftError):  # no consumer would get such an original
+    except ValueError, SoftError:  # no consumer would get such an original
         return plain.header[_PROPERTIES_AT:]
     fields = [
         (name, b"x" + encode_longstr(original) if name == ORIGINAL else value)

@@ -61,7 +61,7 @@ class DumpWriter:
         if not self._may_replace and self._path.exists() and self._path.stat().st_size:
             raise ConfigError(f"{self._name} exists: name another file, or replace it with --force")
 
-    def __enter__(self) -> "DumpWriter":
+    def __enter__(self) -> DumpWriter:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -117,7 +117,7 @@ def _is_standard_output(name: str) -> bool:
     """Such as /dev/stdout. The count must not go there too."""
     try:
         return os.path.samestat(Path(name).stat(), os.fstat(sys.stdout.fileno()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -169,7 +169,7 @@ class Probe(AmqpClient):
 class _BlockingSocket:
     """A `Dialer`, and the one `Socket` that it opens."""
 
-    def dial(self, uri: Uri, receiver: Receiver) -> "_BlockingSocket":
+    def dial(self, uri: Uri, receiver: Receiver) -> _BlockingSocket:
         self._receiver = receiver
         tls = client_tls(uri) if uri.has_tls else None
         self._socket = socket.create_connection((uri.host, uri.port), TIMEOUT_S)

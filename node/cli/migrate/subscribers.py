@@ -29,7 +29,7 @@ class Route(NamedTuple):
     arguments: str = "{}"
 
     @classmethod
-    def of(cls, binding: Item) -> "Route":
+    def of(cls, binding: Item) -> Route:
         arguments = json.dumps(binding.get("arguments") or {}, sort_keys=True)
         return cls(binding["source"], binding["routing_key"], arguments)
 

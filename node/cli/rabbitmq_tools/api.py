@@ -48,7 +48,7 @@ def local_node() -> LocalNode | None:
         host, _, port = addresses.split()[0].rpartition(":")
         host = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}.get(host, host)  # noqa: S104
         return LocalNode(f"http://{host}:{port}", Path(data), addresses_file().stat().st_uid)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return None
 
 

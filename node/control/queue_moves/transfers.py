@@ -302,7 +302,7 @@ class Transfer:
     def _sending_activity(self) -> Activity:
         return Activity.THROTTLING if self._convergence.limit(self._host.clock.now_ms) else Activity.COPYING
 
-    def _colocated_transfers(self) -> list["Transfer"]:
+    def _colocated_transfers(self) -> list[Transfer]:
         """See `Moves.companions`. Empty: some have no job yet."""
         uids, running = self._moves.companions(self._uid), self._transfers.running
         return [running[uid] for uid in uids] if all(uid in running for uid in uids) else []

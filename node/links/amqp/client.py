@@ -26,7 +26,7 @@ from node.protocols.amqp091.wire.link_methods import CAPABILITY, ORIGINALS_CAPAB
 from node.protocols.amqp091.wire.methods import Method, decode_method, frame, method_frame
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, HEARTBEAT, METHOD
 
-Script = Generator[Method, Any, None]
+Script = Generator[Method, Any]
 
 REPLY_SUCCESS: Final = 200
 RESOURCE_ERROR: Final = 506

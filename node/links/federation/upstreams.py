@@ -68,7 +68,7 @@ class Upstream:
         scheme, _, rest = (given if isinstance(given, str) else given[0]).strip().partition("://")
         return f"{scheme}://{rest.rpartition('@')[2].partition('?')[0]}"
 
-    def with_options(self, member: SetMember) -> "Upstream":
+    def with_options(self, member: SetMember) -> Upstream:
         options = {key: value for key, value in member.items() if key != "upstream"}
         return parse_upstream(self.destination.vhost or "", {**self.given, **options}) if options else self
 

@@ -49,7 +49,7 @@ class Limits:
     qos_max: int = 2
     retains: bool = True
 
-    def within(self, connack: Answer) -> "Limits":
+    def within(self, connack: Answer) -> Limits:
         values = connack.values
         return Limits(
             min(self.in_flight_max, values.get(properties.RECEIVE_MAXIMUM, self.in_flight_max)),
@@ -118,7 +118,7 @@ class MqttDestination:
 
     # -- for its link
 
-    def open(self, link: DestinationEvents, _attempt: int) -> "MqttDestination":
+    def open(self, link: DestinationEvents, _attempt: int) -> MqttDestination:
         self._link = link
         return self
 

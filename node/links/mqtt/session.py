@@ -69,7 +69,7 @@ class Session:
     """
 
     destination: MqttDestination
-    _other_session: "Session"
+    _other_session: Session
 
     def __init__(
         self,
@@ -98,7 +98,7 @@ class Session:
         self._failures = places.index(self._ids_synced_with) if self._ids_synced_with in places else 0
         self._opened_ms = self._last_unstalled_ms = 0
 
-    def pair(self, other: "Session") -> None:
+    def pair(self, other: Session) -> None:
         """Call this first. It publishes what the other one receives."""
         options, self._other_session = self._options, other
         self.destination = MqttDestination(

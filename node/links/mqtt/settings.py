@@ -50,7 +50,7 @@ class BridgeSettings:
     def uris(self) -> Sequence[Uri]:
         return (*self.local.uris, *self.remote.uris)
 
-    def with_client_ids(self, key: int) -> "BridgeSettings":
+    def with_client_ids(self, key: int) -> BridgeSettings:
         """Every broker must take an id of up to 23 letters and digits (MQTT 5, 3.1.3.1)."""
         local, remote = [
             replace(
@@ -60,7 +60,7 @@ class BridgeSettings:
         ]
         return replace(self, local=local, remote=remote)
 
-    def with_former_rules(self, *, inward: Sequence[Rule], outward: Sequence[Rule]) -> "BridgeSettings":
+    def with_former_rules(self, *, inward: Sequence[Rule], outward: Sequence[Rule]) -> BridgeSettings:
         local, remote = [
             replace(each, limits=replace(each.limits, qos_max=max(each.limits.qos_max, _highest_qos(rules))))
             for each, rules in ((self.local, inward), (self.remote, outward))

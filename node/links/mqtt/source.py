@@ -61,7 +61,7 @@ class MqttSource:
 
     # -- for its link
 
-    def open(self, link: SourceEvents, _attempt: int) -> "MqttSource":
+    def open(self, link: SourceEvents, _attempt: int) -> MqttSource:
         self._link = link
         return self
 

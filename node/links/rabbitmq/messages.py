@@ -115,7 +115,7 @@ def stream_message(data: bytes, stream: bytes, offset: int) -> Message:
     """With the header x-stream-offset. Bytes that are no message are an opaque body, as on Warren's stream port."""
     try:
         message = EncodedMessage(data).to_message(stream)
-    except (SoftError, ValueError):
+    except SoftError, ValueError:
         header = encode_header(len(data), BasicProperties())
         message = Message(b"", stream, with_header_fields(header, [(ORIGINAL, b"x" + bytes(4))]), data, 0)
     fields = dict(header_fields(message.header)) | {OFFSET_KEY.encode(): b"l" + offset.to_bytes(8)}

@@ -170,7 +170,7 @@ def offset_in(delivery: Message) -> int:
     """Raises StreamError."""
     try:
         return encoded.unsigned(EncodedMessage(delivery.body).annotations[OFFSET_KEY.encode()])
-    except (SoftError, KeyError):
+    except SoftError, KeyError:
         raise StreamError(delivery.fault or "the next message is malformed, or has no offset") from None
 
 

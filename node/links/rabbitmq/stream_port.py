@@ -173,7 +173,7 @@ class StreamPortClient(LinkConnection):
                 self.intake.expect(0)
                 try:
                     self._handle(key, frame)
-                except (struct.error, ValueError, IndexError):
+                except struct.error, ValueError, IndexError:
                     self.fail("the broker breaks the protocol: a malformed frame")
         if not self.is_closed:
             self._on_event()

@@ -7,7 +7,7 @@ make different digests. One of them is listed, and each is accepted, because too
 import re
 from base64 import urlsafe_b64encode
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 from urllib.parse import quote_plus, unquote_plus
 from zlib import crc32
 
@@ -17,7 +17,7 @@ from node.management.api.erlang_hash import hash_table
 from node.message.nesting import has_more_values
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
-KeyStyle: TypeAlias = Literal["warren", "rabbitmq"]
+type KeyStyle = Literal["warren", "rabbitmq"]
 """Whose digest is listed."""
 
 HASHED_VALUES_MAX: Final = 64

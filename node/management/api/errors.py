@@ -38,7 +38,7 @@ def not_found() -> ApiError:
     return ApiError(404, "Object Not Found", "Not Found")
 
 
-def found_or_404(entity: T | None) -> T:
+def found_or_404[T](entity: T | None) -> T:
     """Raises 404 for None."""
     if entity is None:
         raise not_found()

@@ -70,7 +70,7 @@ class Published(NamedTuple):
 class QueueClient(InternalClient):
     """Its methods raise AmqpError. `accept` is `Listener.accept`, and `options` has the bounds of sizes."""
 
-    _core: "_Connection"
+    _core: _Connection
 
     def __init__(
         self, accept: Callable[..., asyncio.Protocol], host: str, options: AmqpOptions, now_ms: int

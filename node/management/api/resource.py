@@ -3,7 +3,7 @@
 from bisect import insort
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, TypeAlias
+from typing import Any, ClassVar
 
 from node.broker.metadata.conditions import Subject
 from node.broker.version import Behaviour
@@ -53,7 +53,7 @@ class EventStream:
     paths: Sequence[str]
 
 
-Result: TypeAlias = (
+type Result = (
     Listing[Any]
     | dict[str, Any]
     | list[Any]
@@ -90,7 +90,7 @@ class Resource:
     refusals come first, or whose input decides it, calls `ApiRequest.require`.
     """
 
-    registered: ClassVar[list["Resource"]] = []
+    registered: ClassVar[list[Resource]] = []
     required_versions: ClassVar[Mapping[str, Behaviour]] = {}
     message_bytes: ClassVar[int] = 0
     parts: ClassVar[tuple[str, ...]]

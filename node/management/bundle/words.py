@@ -34,7 +34,7 @@ class WordFilter:
         self._words = set(words)
         self._directories = directories
 
-    def with_settings(self, settings: dict[str, Any]) -> "WordFilter":
+    def with_settings(self, settings: dict[str, Any]) -> WordFilter:
         """Also allow what a node's settings show."""
         words = re.findall(WORD, str(list(settings.values())))
         return WordFilter(self._phrases, self._names, words, (f"{settings['data']}/",))

@@ -44,14 +44,14 @@ def read_table(raw: Entity, key: str, normalize: Callable[[Entity], Entity] = di
     try:
         exact = decode_table(b64decode(get_string(raw, name), validate=True))
         fields = write_table(key, exact)
-    except (ValueError, AmqpError):
+    except ValueError, AmqpError:
         raise InvalidDefinitions(f"{name} is not a base64 field table in {describe(raw)}") from None
     if canonical_json(fields[key]) == canonical_json(plain):
         return fields
     edited = normalize(plain)
     try:
         return write_table(key, _with_exact_values(edited, plain, exact))
-    except (ValueError, AmqpError):  # no table can hold it, which the plan will say
+    except ValueError, AmqpError:  # no table can hold it, which the plan will say
         return {key: edited}
 
 

@@ -58,7 +58,7 @@ class Remark(NamedTuple):
     reason: str
 
     @classmethod
-    def on(cls, section: Section, entity: Entity, reason: str) -> "Remark":
+    def on(cls, section: Section, entity: Entity, reason: str) -> Remark:
         return cls(_identity_fields(section, entity), reason)
 
     @property

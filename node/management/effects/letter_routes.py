@@ -162,7 +162,7 @@ async def _read_doomed(
             entry = (
                 entry if entry is not None and entry.index == index else await view.read_entry(group, index)
             )
-        except (KeyError, LostEntry, RepairPending):
+        except KeyError, LostEntry, RepairPending:
             continue  # its messages have just left, or cannot be read
         for _, found in find_all(entry.data, command_offset, first, messages):
             if not found.data:

@@ -52,7 +52,7 @@ class ProposedChanges:
         apply_to: str,
         priority: int,
         is_operator: bool,
-    ) -> "ProposedChanges":
+    ) -> ProposedChanges:
         policies = self.policies.setdefault(vhost, {})
         uid, automaton, table = (
             _NEW_POLICY_UID + len(policies),

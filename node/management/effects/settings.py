@@ -44,7 +44,7 @@ class Setting(NamedTuple):
     policy: str | None = None
     no_effect: str = ""
     suggestion: str | None = None
-    overrides: tuple["Setting", ...] = ()
+    overrides: tuple[Setting, ...] = ()
 
 
 class EntitySettings(NamedTuple):

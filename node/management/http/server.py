@@ -144,7 +144,7 @@ class AdminServer:
         for connection in self._sockets_of(request):
             connection.is_timed = False
 
-    def _sockets_of(self, request: web.Request) -> "list[_Socket]":
+    def _sockets_of(self, request: web.Request) -> list[_Socket]:
         peer = str(Address(*(request.get_extra_info("peername") or ("", 0))[:2]))
         return [each for each in self._connections if each.peer == peer]
 
@@ -172,7 +172,7 @@ class _Socket(asyncio.Protocol):
     def __init__(
         self,
         inner: asyncio.Protocol,
-        opened: "dict[_Socket, None]",
+        opened: dict[_Socket, None],
         on_open: Callable[[], None],
         budget: SocketBudget,
     ) -> None:
@@ -305,7 +305,7 @@ def build(
     *,
     trusts_loopback: bool = True,
     standby_api: Handler | None = None,
-    sign_on: "SignOn | None" = None,
+    sign_on: SignOn | None = None,
 ) -> web.Application:
     """Make the application of the port for HTTP.
 

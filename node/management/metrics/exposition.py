@@ -4,7 +4,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from functools import partial
 from itertools import accumulate
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -24,7 +24,7 @@ _NON_UTF8_ESCAPES = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0
 _ESCAPES: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NON_UTF8_ESCAPES
 
 
-class Column(NamedTuple, Generic[T]):
+class Column[T](NamedTuple):
     """A metric with one series for each row. Its `name` lacks the prefix. `read` returns None for no series."""
 
     name: str
@@ -42,7 +42,7 @@ async def flatten(parts: Parts) -> AsyncIterator[bytes]:
                 yield text
 
 
-async def series(prefix: str, columns: Iterable[Column[T]], rows: Sequence[tuple[str, T]]) -> Parts:
+async def series[T](prefix: str, columns: Iterable[Column[T]], rows: Sequence[tuple[str, T]]) -> Parts:
     """Each row comes with its labels. prometheus_client would write all 10,000 series of a metric in one step."""
     for column in columns:
         name, read = prefix + column.name, column.read

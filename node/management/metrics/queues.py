@@ -206,7 +206,7 @@ async def traffic(
     yield series(prefix, columns, found)
 
 
-async def rows(
+async def rows[T](
     view: NodeView, selection: Selection, read: Callable[[QueueMachine, int], T | None]
 ) -> list[tuple[str, T]]:
     """The labels of each queue that this node leads in `selection`, with what `read` finds, if anything."""

@@ -66,7 +66,7 @@ async def read_key(view: NodeView, group: int, key_by: str, message: tuple[int, 
     try:
         entry = await view.read_entry(group, index)
         found = find(entry.data, command_offset, record, 1)
-    except (RepairPending, KeyError):
+    except RepairPending, KeyError:
         return MessageKey()
     if not found.data:
         return MessageKey()

@@ -42,7 +42,7 @@ class BudgetedSocket:
     __slots__ = ("_budget", "end", "held", "is_shed", "receiving", "sending", "socket")
 
     def __init__(
-        self, own: socket.socket, budget: "SocketBudget", end: Callable[[str], None], *, is_one_of_many: bool
+        self, own: socket.socket, budget: SocketBudget, end: Callable[[str], None], *, is_one_of_many: bool
     ) -> None:
         self.socket, self._budget, self.end = own, budget, end
         self.receiving = ReceiveBuffer(own, budget.receiving, budget.promises, is_one_of_many=is_one_of_many)

@@ -22,7 +22,7 @@ class RemoteSocket(asyncio.Protocol):
         self,
         connect: Callable[[asyncio.Protocol], Awaitable[None]],
         receiver: Receiver,
-        sockets: "set[RemoteSocket]",
+        sockets: set[RemoteSocket],
         pacer: Pacer,
         budget: SocketBudget,
     ) -> None:

@@ -42,7 +42,7 @@ def client_tls(uri: Uri) -> ClientTls:
         context.wrap_bio(
             ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname=None if indication == "disable" else name
         )
-    except (ValueError, TypeError, ssl.SSLError):
+    except ValueError, TypeError, ssl.SSLError:
         raise DialError("the option server_name_indication must be a host name, or disable") from None
     return ClientTls(context, name)
 
@@ -86,7 +86,7 @@ def _context(
         try:
             with as_memory_file(identity) as path:
                 context.load_cert_chain(path, password=password)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise DialError(
                 "cannot use the certfile: keyfile must have its key, and the option password must open that"
             ) from None

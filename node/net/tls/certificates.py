@@ -67,7 +67,7 @@ def make_context(
     if suites.ciphers:
         try:
             context.set_ciphers(suites.ciphers)
-        except (ssl.SSLError, ValueError):
+        except ssl.SSLError, ValueError:
             raise CertificateError(
                 "tls_ciphers: names no cipher suite of TLS 1.2: see `openssl ciphers`"
             ) from None

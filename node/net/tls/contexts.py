@@ -69,11 +69,11 @@ class TlsContexts:
             )
 
     @property
-    def _watched_files(self) -> "list[WatchedFiles]":
+    def _watched_files(self) -> list[WatchedFiles]:
         return [each for each in (self._client_files, self._peer_files) if each is not None]
 
     @property
-    def _clients(self) -> "ClientFiles":
+    def _clients(self) -> ClientFiles:
         assert self._client_files is not None, "a port with TLS has a certificate"
         return self._client_files
 

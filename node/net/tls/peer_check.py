@@ -112,7 +112,7 @@ def _key_type(certificate: x509.Certificate) -> str:
         return _KEY_TYPES.get(algorithm, f"of the type {algorithm.dotted_string}")
     try:
         key = certificate.public_key()
-    except (UnsupportedAlgorithm, ValueError):
+    except UnsupportedAlgorithm, ValueError:
         return "on an unusual curve"
     assert isinstance(key, ec.EllipticCurvePublicKey)
     name, oid = _CURVES.get(key.curve.name, (key.curve.name, b""))

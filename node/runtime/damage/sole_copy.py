@@ -157,7 +157,7 @@ def keep_remains(
             environment.close_and_drop_journal(environment.mark + LOST_RECORDS_MAX)
         LmdbStore(open_copy(copy)).environment.close()
         fsync.rename(copy, _replacement_path(store))
-    except (ReadError, RebuildCancelled, OSError, MemoryError):
+    except ReadError, RebuildCancelled, OSError, MemoryError:
         raise
     except Exception as error:  # damaged rows can cause any error
         if not isinstance(failure := as_store_error(error, store), DamagedStore | UnexplainedError):

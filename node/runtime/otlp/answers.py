@@ -44,17 +44,17 @@ def retry_after_ms(retry_after: str, *, date: str) -> int:
 def _parse_http_date(text: str) -> datetime | None:
     try:
         time = parsedate_to_datetime(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def _protobuf_field(message: bytes, number: int, kind: type[Value]) -> Value:
+def _protobuf_field[Value: (bytes, int)](message: bytes, number: int, kind: type[Value]) -> Value:
     """As in protobuf, a missing field is empty or 0."""
     return next(iter(_fields(message, number, kind)), kind())
 
 
-def _fields(message: bytes, number: int, kind: type[Value]) -> list[Value]:
+def _fields[Value: (bytes, int)](message: bytes, number: int, kind: type[Value]) -> list[Value]:
     fields = UnknownFieldSet(Empty.FromString(message))
     values = [fields[at].data for at in range(len(fields)) if fields[at].field_number == number]
     return [each for each in values if isinstance(each, kind)]

@@ -45,7 +45,7 @@ WARNING_INTERVAL_S: Final = 60
 
 def start_export(
     environment: Mapping[str, str], tracer: Tracer, counts: SpanCounts, node_name: str
-) -> "Exporter | None":
+) -> Exporter | None:
     """None: the variables switch the export off, or cannot be used. The log says which."""
     try:
         settings = read_settings(environment)

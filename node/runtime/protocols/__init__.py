@@ -35,7 +35,7 @@ def protocol_of(port: ClientPort) -> ClientProtocol:
     return next(protocol for protocol in PROTOCOLS.values() if port in protocol.ports)
 
 
-def session_factory_of(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+def session_factory_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
     from node.session.clients.shared_port import SharedPort  # noqa: PLC0415
 
     own = protocol_of(port).sessions(config, core, port)
@@ -48,13 +48,13 @@ def session_factory_of(config: Config, core: "NodeCore", port: ClientPort) -> "S
     return SharedPort(own, others) if others else own
 
 
-def internal_session_factory(config: Config, core: "NodeCore", scheme: str) -> "SessionFactory":
+def internal_session_factory(config: Config, core: NodeCore, scheme: str) -> SessionFactory:
     """For a client inside the node, which needs no open port. A URI's scheme is the setting of its plain port."""
     port = next(port for port in client_ports() if port.setting == scheme)
     return protocol_of(port).sessions(config, core, port._replace(is_internal=True))
 
 
-def services_of(config: Config, core: "NodeCore") -> "list[Service]":
+def services_of(config: Config, core: NodeCore) -> list[Service]:
     """Also of protocols without a port: the other nodes may have their clients, and this one may lead their shards."""
     return [service for protocol in PROTOCOLS.values() for service in protocol.services(config, core)]
 

@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from node.session.clients.client import SessionFactory
 
 
-def amqp_session_factory(config: Config, *, is_internal: bool = False) -> "SessionFactory":
+def amqp_session_factory(config: Config, *, is_internal: bool = False) -> SessionFactory:
     from node.protocols.amqp091.session.session import AmqpSession  # noqa: PLC0415
 
     return partial(AmqpSession, options=amqp_options(config, is_internal=is_internal))
 
 
-def amqp_options(config: Config, *, is_internal: bool = False) -> "AmqpOptions":
+def amqp_options(config: Config, *, is_internal: bool = False) -> AmqpOptions:
     """`is_internal`: for the local ends of links. They log in by password, and need no default prefetch."""
     from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
 

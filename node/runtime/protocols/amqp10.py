@@ -19,7 +19,7 @@ They need 4.2 for direct replies, 4.3 for retries and the active receiver, and 4
 """
 
 
-def amqp10_session_factory(config: Config, node_name: str) -> "SessionFactory":
+def amqp10_session_factory(config: Config, node_name: str) -> SessionFactory:
     from node.protocols.amqp10.connection.handshake import Amqp10Options  # noqa: PLC0415
     from node.protocols.amqp10.session.session import Amqp10Session  # noqa: PLC0415
 

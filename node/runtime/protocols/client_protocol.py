@@ -41,7 +41,7 @@ class ClientProtocol(NamedTuple):
 
     name: str
     ports: tuple[ClientPort, ...]
-    sessions: "Callable[[Config, NodeCore, ClientPort], SessionFactory]"
-    services: "Callable[[Config, NodeCore], Iterable[Service]]" = lambda _config, _core: ()
+    sessions: Callable[[Config, NodeCore, ClientPort], SessionFactory]
+    services: Callable[[Config, NodeCore], Iterable[Service]] = lambda _config, _core: ()
     shares: SharedPorts = SharedPorts()
-    reconfigure: "Callable[[Config, NodeCore], None]" = lambda _config, _core: None
+    reconfigure: Callable[[Config, NodeCore], None] = lambda _config, _core: None

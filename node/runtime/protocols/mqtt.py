@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from node.session.control_loop import Service
 
 
-def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
+def mqtt_services(options: MqttOptions, core: NodeCore) -> list[Service]:
     from node.control.mqtt.eviction import SessionEviction  # noqa: PLC0415
     from node.control.mqtt.leader import MqttLeader, will_jobs  # noqa: PLC0415
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
@@ -27,14 +27,14 @@ def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
     return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service), eviction]
 
 
-def _sessions(_config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+def _sessions(_config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
     from node.protocols.mqtt.session.session import MqttSession  # noqa: PLC0415
 
     return partial(MqttSession, service=core.service(MqttService), is_websocket=port.websocket is not None)
 
 
-def _reconfigure(config: Config, core: "NodeCore") -> None:
+def _reconfigure(config: Config, core: NodeCore) -> None:
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
 
     core.service(MqttService).options = _options(config)

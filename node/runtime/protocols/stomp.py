@@ -17,7 +17,7 @@ SERVER_HEADER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
 """Libraries choose their dialect by it. stomp-php and stompjms ask only RabbitMQ for a durable subscription."""
 
 
-def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFactory":
+def _sessions(config: Config, _core: NodeCore, port: ClientPort) -> SessionFactory:
     from node.protocols.stomp.session.session import StompSession  # noqa: PLC0415
 
     user = config.stomp_anonymous_user

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from node.session.clients.client import SessionFactory
 
 
-def _sessions(config: Config, core: "NodeCore", port: ClientPort) -> "SessionFactory":
+def _sessions(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
     from node.protocols.stream.session.session import StreamSession  # noqa: PLC0415
 
     core.frontend.counters.protocols.setdefault(

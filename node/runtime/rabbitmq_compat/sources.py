@@ -89,7 +89,7 @@ class _ConfReader:
         try:
             files = sorted(file for file in pattern.parent.iterdir() if fnmatchcase(file.name, pattern.name))
             files = [file for file in files if file.is_file()]
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             files = []
         except OSError as error:
             raise ConfigError(f"{line.origin}: cannot read {pattern.parent}: {error.strerror}") from None

@@ -92,7 +92,7 @@ class PrimaryClient:
                 errors.append(error)
         raise _combine_errors(errors)
 
-    async def stream(self, path: str, body: Json) -> AsyncGenerator[bytes, None]:
+    async def stream(self, path: str, body: Json) -> AsyncGenerator[bytes]:
         """The answer to a POST, from the first URL that gives one."""
         errors = []
         for url in self._rotated_urls():
@@ -184,7 +184,7 @@ class PrimaryClient:
             return isinstance(
                 error.os_error, ConnectionRefusedError
             )  # a node that stops still ends its answers
-        except (aiohttp.ClientError, OSError):
+        except aiohttp.ClientError, OSError:
             return False
         return True
 

@@ -243,7 +243,7 @@ class TopicPermissions(NamedTuple):
 
     user: str
     vhost: str
-    rules: "Sequence[TopicRule]"
+    rules: Sequence[TopicRule]
 
     @property
     def is_by_filter(self) -> bool:

@@ -14,7 +14,7 @@ VALID_MS_MIN: Final = 1000
 """However old an answer is when it comes, it holds so long."""
 
 
-def decided(script: Task, session: ClientSession, check: Callable[[], T]) -> Generator[None, Any, T]:
+def decided[T](script: Task, session: ClientSession, check: Callable[[], T]) -> Generator[None, Any, T]:
     """The result of `check`, once the server has answered all that it needs. It may run often, and must change nothing.
 
     Until the script waits again, the same check needs no question.

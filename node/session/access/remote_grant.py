@@ -172,9 +172,7 @@ class RemoteGrant:
             refused[0], topic_access_error(refused[0].routing_key, exchange, vhost, user)
         )
 
-    def topic_rules(
-        self, vhost: str, action: str, exchange: str, _client_id: str | None
-    ) -> "list[RemoteRule]":
+    def topic_rules(self, vhost: str, action: str, exchange: str, _client_id: str | None) -> list[RemoteRule]:
         return [RemoteRule(self, AccessQuestion("topic", vhost, exchange, action))]
 
     def pattern(self, _action: str, _vhost: str) -> str:

@@ -121,7 +121,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         session: ClientSession,
         wire: ChannelHandle,
         start: Callable[[Any, Any], None],
-        on_end: "Callable[[ClientChannel], None]",
+        on_end: Callable[[ClientChannel], None],
     ) -> None:
         super().__init__(session)
         self._start = start

@@ -130,7 +130,7 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         raise PreconditionFailed("partial tx completion")
 
 
-def _await_admission(channel: ClientChannel, replies: "_Replies", queues: _QueueUids) -> Script:
+def _await_admission(channel: ClientChannel, replies: _Replies, queues: _QueueUids) -> Script:
     """Wait until no queue moves, and there is room. A commit cannot be cut, so one that costs too much gets 311."""
     guard, charge = channel.session.context.memory, FANOUT.plus(replies.cost_bytes)
     session, moves = channel.session, channel.session.context.moves
@@ -179,7 +179,7 @@ def _settlements_by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> di
 
 
 def _commit_in_rounds(
-    replies: "_Replies", transaction: Transaction, bundles: list[Bundle], settlements: dict[int, _Settlements]
+    replies: _Replies, transaction: Transaction, bundles: list[Bundle], settlements: dict[int, _Settlements]
 ) -> Script:
     node = replies.session.node
     groups = {group for bundle in bundles for group in bundle.plan.groups}

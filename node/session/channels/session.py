@@ -7,7 +7,7 @@ the groups to release what the client held.
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
@@ -34,7 +34,7 @@ Channel = TypeVar("Channel", bound=ClientChannel)
 EventT = TypeVar("EventT")
 
 
-class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
+class SessionWithChannels[Channel: ClientChannel, EventT](ClientSession):
     """`channels` are by their ids. `EventT` is the closed union of the events that only its protocol has."""
 
     __slots__ = ("_is_clean_close", "channels")

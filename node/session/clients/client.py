@@ -175,7 +175,7 @@ class ClientSession(ClientConnection):
     def consumer_row(self, consumer: ClientConsumer) -> Row:
         """Stats for the API, of one of its consumers that has a writer."""
 
-    def session_rows(self) -> "Iterable[Row]":
+    def session_rows(self) -> Iterable[Row]:
         """Stats for the API: its sessions with their links, in a protocol that has such."""
         return ()
 

@@ -6,7 +6,7 @@ waits, all later events of the client wait behind it.
 
 from abc import abstractmethod
 from collections import deque
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
@@ -16,7 +16,7 @@ from node.session.pending_requests import Task
 Event = TypeVar("Event")
 
 
-class Sequencer(Task, Generic[Event]):
+class Sequencer[Event](Task):
     """Executes a client's events one after the other, each at once or by `run`."""
 
     __slots__ = ("_request_id", "_waiting")

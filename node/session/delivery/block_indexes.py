@@ -164,5 +164,5 @@ def _blocks(entry: Entry) -> Iterator[tuple[int, bytes]]:
                 block = _BLOCK.pack(count, position + start, position + end, checksum, due, are_dead_letters)
                 yield command_offset << 32 | first + record, block
                 start = end
-        except (ValueError, struct.error):  # `apply` has ignored this command
+        except ValueError, struct.error:  # `apply` has ignored this command
             continue

@@ -29,7 +29,7 @@ class ChunkWriter(Protocol):
     def chunk_credit(self) -> int:
         """It falls as slices are written. Flush the reader when it has risen."""
 
-    def request_activation(self, reader: "ChunkReader", *, is_active: bool) -> None:
+    def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:
         """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_activation`."""
 
 

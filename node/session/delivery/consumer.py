@@ -110,7 +110,7 @@ class DeliveryWriter(Protocol):
     def limit(self) -> SharedCredit | None:
         """The limit for all consumers of the client together. None: there is none."""
 
-    def write(self, consumer: "ClientConsumer", piece: Slice) -> None:
+    def write(self, consumer: ClientConsumer, piece: Slice) -> None:
         """Write the messages of a slice.
 
         Raises:
@@ -119,16 +119,16 @@ class DeliveryWriter(Protocol):
             PartlyLost: nothing was written.
         """
 
-    def write_shared(self, consumer: "ClientConsumer", piece: Slice, records: SharedRecords) -> bool:
+    def write_shared(self, consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
         """Write the records of several slices. `piece` has their ids, and the log index of the first.
 
         False: nothing has happened, and `write` must get each slice.
         """
 
-    def write_packed(self, consumer: "ClientConsumer", count: int, packed: bytes) -> None:
+    def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         """Write messages that are in no entry and need no ack."""
 
-    def cancelled(self, consumer: "ClientConsumer") -> None:
+    def cancelled(self, consumer: ClientConsumer) -> None:
         """Notify the client that the queue of a consumer is gone."""
 
 
@@ -604,7 +604,7 @@ class ClientConsumer:
             if next(consumers.locator.sizes(self.group, piece)) > UNREAD_BYTES_MAX:
                 self._oversized_delivery_id = piece.first_id  # its entry need not be read at each attempt
                 return 0
-        except (RepairPending, LostEntry, PartlyLost, InternalError):
+        except RepairPending, LostEntry, PartlyLost, InternalError:
             return 1  # the write raises it again, and `flush` deals with it
         sizes = consumers.locator.sizes(self.group, piece)
         return consumers.output_budget.portion(session, sizes, holds_nothing=holds_nothing)

@@ -96,7 +96,7 @@ class ReadAheadBuffer:
         """The delivery id of the next message. No message from this id on was sent."""
         return self.slices[0].first_id if self.slices else self.end_id - self.count
 
-    def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
+    def add(self, slices: list[Slice] | tuple[Slice, ...]) -> None:
         """Add messages that the group has assigned. There is at least one."""
         if self.shared is not None:
             self._unshare()

@@ -27,10 +27,10 @@ class SharedSlices:
         self.slices = slices
         self.count = slices[-1].first_id + slices[-1].count
 
-    def followed_by(self, later: "SharedSlices") -> "SharedSlices":
+    def followed_by(self, later: SharedSlices) -> SharedSlices:
         return SharedSlices(self.group, self.slices + numbered(later.slices, self.count))
 
-    def read(self, locator: Locator, now_ms: int, ahead_ms: int) -> "SharedRecords | None":
+    def read(self, locator: Locator, now_ms: int, ahead_ms: int) -> SharedRecords | None:
         """None: each consumer must take them slice by slice, and deal with what the locator raises."""
         records = join_records(
             locator, self.group, self.slices, self.count, JOINED_BYTES_MAX, now_ms - ahead_ms
@@ -40,7 +40,7 @@ class SharedSlices:
 
 def join_records(  # noqa: PLR0917 - what to read, then its bounds
     locator: Locator, group: int, slices: Iterable[Slice], count_max: int, bytes_max: int, cluster_ms: int
-) -> "SharedRecords":
+) -> SharedRecords:
     """The records of the first slices, as far as they can be read, fit the bounds, and can be written as one."""
     records, taken, total = list[bytes](), list[Slice](), 0
     expected: tuple[int, ...] = ()
@@ -52,7 +52,7 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
             break
         try:
             data, offset = locator.locate(group, piece)
-        except (RepairPending, LostEntry, PartlyLost, InternalError):
+        except RepairPending, LostEntry, PartlyLost, InternalError:
             break
         end = codec.skip(data, offset, count)
         bytes_max -= end - offset

@@ -6,7 +6,7 @@ up, it pushes back on whoever holds most. A quarter of it is shared out equally,
 
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Sized
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from node.session.clients.connection import ClientConnection
 
@@ -27,7 +27,7 @@ NO_TENANT: Final = Tenant("")
 """For what belongs to no user. All who wait under it go in the order of their arrival."""
 
 
-class Budget(Generic[Holder]):
+class Budget[Holder: Hashable]:
     """Counts what its holders take. Its user decides whether one that takes too much waits or is refused.
 
     Args:
@@ -107,7 +107,7 @@ class Budget(Generic[Holder]):
         return max(own, key=own.__getitem__)
 
 
-class FairQueue(Generic[Holder]):
+class FairQueue[Holder: Hashable]:
     """Those who wait for a budget. The vhosts take turns, as do the users of each; a user's clients go in order."""
 
     __slots__ = ("_by_user", "owners")

@@ -38,14 +38,14 @@ class Charge(NamedTuple):
     size_bytes: int
     is_shared: bool = True
 
-    def plus(self, size_bytes: int) -> "Charge":
+    def plus(self, size_bytes: int) -> Charge:
         return Charge(self.what, self.need, self.size_bytes + size_bytes, self.is_shared)
 
-    def with_arguments(self, table: Any) -> "Charge":
+    def with_arguments(self, table: Any) -> Charge:
         """For an entity with these arguments."""
         return self.plus(2 * estimate_memory_bytes(table)) if table else self
 
-    def times(self, count: int, characters: int = 0) -> "Charge":
+    def times(self, count: int, characters: int = 0) -> Charge:
         """For several entities, whose names and payloads have so many characters together."""
         return Charge(self.what, self.need, count * self.size_bytes + COPIES * characters, self.is_shared)
 

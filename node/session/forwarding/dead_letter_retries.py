@@ -85,7 +85,7 @@ class _Progress:
 class TargetRetries(DeadLetterForwarder):
     """Forwards the letters that wait for one target, in their order and under their numbers."""
 
-    def aim_at(self, target: int) -> "TargetRetries":
+    def aim_at(self, target: int) -> TargetRetries:
         """Call this before it runs."""
         self._target = target
         self._progress = _Progress(self._context.node, self._group, self._uid, target)
@@ -190,7 +190,7 @@ class RouteWatch:
             version = changes_of(self._context)
             try:
                 can_go, is_through = self._look()
-            except (NoPlanYet, RepairPending):
+            except NoPlanYet, RepairPending:
                 can_go = is_through = False
             if can_go:
                 self._context.node.submit(self._group, release(self._uid, NO_TARGET))

@@ -51,7 +51,7 @@ class Arrival(NamedTuple):
     is_republished: bool = False
 
     @staticmethod
-    def of_command(data: bytes, command_offset: int) -> "Arrival":
+    def of_command(data: bytes, command_offset: int) -> Arrival:
         came_with = commands.options_of(data, command_offset)
         return Arrival(
             commands.is_dead_letter(data, command_offset),

@@ -44,7 +44,7 @@ class Counters:
     __slots__ = ("_newer_sample", "_older_sample")
 
     kinds: ClassVar[tuple[str, ...]]
-    read: ClassVar["attrgetter[Counts]"]
+    read: ClassVar[attrgetter[Counts]]
     """Gets all counters of an object."""
 
     def __init__(self, now_ms: int) -> None:
@@ -60,7 +60,7 @@ class Counters:
         if now_ms - self._newer_sample[0] >= SAMPLE_MS:
             self.sample(now_ms)
 
-    def absorb(self, other: "Counters") -> None:
+    def absorb(self, other: Counters) -> None:
         """Add the totals of another, without raising the rates."""
         counts = other.read(other)
         for kind, count in zip(self.kinds, counts, strict=True):
@@ -316,7 +316,7 @@ class NodeCounters:
         for key in [key for key in self._traffic_by_label if key[1] in names]:
             del self._traffic_by_label[key]
 
-    def _traffic_of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
+    def _traffic_of(self, by_key: dict[_Key, Traffic], key: _Key) -> Traffic:
         traffic = by_key.get(key)
         if traffic is None:
             traffic = by_key[key] = Traffic(self._now_ms())

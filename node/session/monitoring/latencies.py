@@ -71,7 +71,7 @@ class Latencies:
 
     __slots__ = ("_newer_baseline", "_older_baseline", "_period_end_ms", "job_ms", "packed", "whole")
 
-    def __init__(self, whole: "Latencies | None" = None) -> None:
+    def __init__(self, whole: Latencies | None = None) -> None:
         self.whole = whole
         self.packed = self.job_ms = 0
         self._older_baseline = self._newer_baseline = 0  # `packed` when the two periods began

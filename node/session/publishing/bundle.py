@@ -99,9 +99,7 @@ class Bundle:
             parts = commands.enqueue_with(request_id, target, self.count, self.packed, self.options)
         return commands.trace(self.trace_flags) + parts if self.trace_flags else parts
 
-    def divide(
-        self, node: NodeInterface, priorities: Sequence[int], ttls_ms: Sequence[int]
-    ) -> list["Bundle"]:
+    def divide(self, node: NodeInterface, priorities: Sequence[int], ttls_ms: Sequence[int]) -> list[Bundle]:
         """Return the parts that are one command each, with their options. The columns: `codec.option_columns`."""
         columns: list[Sequence[int]] = [ttls_ms, (), ()]
         dedup_ids: Sequence[bytes] = ()

@@ -43,7 +43,7 @@ class Numbering:
     unroutable: int | None = None
     are_dead_letters: bool = False
 
-    def follow(self, earlier: "Numbering") -> None:
+    def follow(self, earlier: Numbering) -> None:
         waiting = earlier.unroutable
         if (
             earlier.sequence == self.sequence

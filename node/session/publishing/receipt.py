@@ -87,7 +87,7 @@ class Receipt:
                 parts_bytes += bundle.packed_bytes
             submit(group, tuple(parts), is_deferred=is_deferred)
 
-    def follow(self, by_group: "dict[int, GroupReceipt]") -> None:
+    def follow(self, by_group: dict[int, GroupReceipt]) -> None:
         """Instead of `submit`: its messages are in the bundles of these receipts, which pass their replies on."""
         self.publisher.in_flight += 1
         self.only = 0

@@ -118,7 +118,7 @@ class RoutePlan:
         """What a command can take in the queues. With columns, its messages have ids or times of their own."""
         return self.run_bytes + (count - 1) * (self.run_bytes if has_columns else self.split_bytes)
 
-    def joined(self, other: "RoutePlan") -> "RoutePlan":
+    def joined(self, other: RoutePlan) -> RoutePlan:
         """The plan for the queues of both, without a step for each. They share no queue, and have no options."""
         targets = zip(self.groups + other.groups, self.targets + other.targets, strict=True)
         plan = RoutePlan(())
@@ -138,7 +138,7 @@ class RoutePlan:
         )
         return plan
 
-    def without(self, uids: frozenset[int]) -> "RoutePlan":
+    def without(self, uids: frozenset[int]) -> RoutePlan:
         """The plan for its other queues. It has no inboxes and no options, and stays as careful as it was."""
         plan, targets = copy(self), []
         plan._variants_by_options, plan._conditional_variant = {}, None
@@ -149,7 +149,7 @@ class RoutePlan:
         plan.records = [record for record in self.records if record.uid not in uids]
         return plan
 
-    def following(self, record: QueueRecord) -> "RoutePlan":
+    def following(self, record: QueueRecord) -> RoutePlan:
         """The same plan, after one of its queues has moved to the shard of this record."""
         plan, targets = copy(self), []
         plan._variants_by_options, plan._conditional_variant = {}, None
@@ -167,7 +167,7 @@ class RoutePlan:
         """Whether `conditional` has been worked out."""
         return self._conditional_variant is not None
 
-    def conditional(self, bits_of: Callable[[int], int]) -> "RoutePlan":
+    def conditional(self, bits_of: Callable[[int], int]) -> RoutePlan:
         """The plan for messages that some queues take only on a condition; see `CONDITION_BITS`.
 
         `bits_of` gives these by the uid of a queue. Its first answers are kept.
@@ -181,7 +181,7 @@ class RoutePlan:
                 self._conditional_variant = (plan,)
         return self._conditional_variant[0] if self._conditional_variant else self
 
-    def with_options(self, options: commands.MessageOptions) -> "RoutePlan":
+    def with_options(self, options: commands.MessageOptions) -> RoutePlan:
         """The plan for messages that have the same route and these options."""
         if not self.groups or options == NO_OPTIONS:
             return self

@@ -65,7 +65,7 @@ class RowLocation(NamedTuple):
     offset: int
     length: int
 
-    def portions(self, start: int = 0) -> Iterator["RowLocation"]:
+    def portions(self, start: int = 0) -> Iterator[RowLocation]:
         """The places of the row's bytes from `start` on, `READ_CHUNK_BYTES` at a time."""
         for at in range(start, self.length, READ_CHUNK_BYTES):
             yield RowLocation(

@@ -149,7 +149,7 @@ def _is_row_of(txn: Any, table: Any, group: int, row: tuple[bytes, bytes]) -> bo
         pieces.append(piece)
     try:
         schema.decode_row(group, key, pieces)
-    except (CorruptRow, ValueError):
+    except CorruptRow, ValueError:
         return False
     return True
 
@@ -202,5 +202,5 @@ def _is_layout_supported(layout: Layout) -> bool:
     engine = LAYOUTS.index(layout)
     try:
         return lmdb.version()[0] == engine or bool(lmdb.version(lib_version=engine))
-    except (TypeError, lmdb.Error):  # this py-lmdb has one engine only
+    except TypeError, lmdb.Error:  # this py-lmdb has one engine only
         return False

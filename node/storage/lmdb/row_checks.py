@@ -46,7 +46,7 @@ class RowChecks:
                     return is_formed and _is_full(self._find(b"rows", cell.key[:4] + key))
                 return _is_full(self._find(table, cell.key[:-2] + (piece - 1).to_bytes(2)))
             return self.check_of(table, cell.key)(b"".join(self._pieces(table, cell)))
-        except (ValueError, struct.error):
+        except ValueError, struct.error:
             return False
 
     def check_of(self, table: bytes, key: bytes) -> Callable[[Buffer], bool]:

@@ -85,6 +85,6 @@ def read_scrub_state(store: Path) -> ScrubState | None:
         return ScrubState.model_validate(checked_json.decode((store / STATE_FILE).read_bytes()))
     except FileNotFoundError:
         return None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         logger.warning("%s is damaged, and will be written again", store / STATE_FILE)
         return ScrubState(planned_ms=0)

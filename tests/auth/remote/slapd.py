@@ -62,7 +62,7 @@ class Slapd(NamedTuple):
     url: str
     tls_url: str
     ca_file: Path
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
 
 @contextmanager
@@ -87,7 +87,7 @@ def running_slapd(folder: Path) -> Iterator[Slapd]:
             process.kill()
 
 
-def _await_port(process: "subprocess.Popen[bytes]", port: int) -> None:
+def _await_port(process: subprocess.Popen[bytes], port: int) -> None:
     ends_s = time.monotonic() + START_S_MAX
     while True:
         assert process.poll() is None and time.monotonic() < ends_s, "slapd has not started"

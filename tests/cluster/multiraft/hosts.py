@@ -28,7 +28,7 @@ class ListMachine(StateMachine):
         self.gone: list[tuple[int, int]] = []
         self._dirty = False
 
-    def blank(self) -> "ListMachine":
+    def blank(self) -> ListMachine:
         return ListMachine(self.node)
 
     def understands(self, data: bytes, offset: int) -> bool:
@@ -169,7 +169,7 @@ class CountingMachine(StateMachine):
         self.applied = 0
         self.gone: list[int] = []
 
-    def blank(self) -> "CountingMachine":
+    def blank(self) -> CountingMachine:
         return CountingMachine()
 
     def understands(self, data: bytes, offset: int) -> bool:

@@ -25,7 +25,7 @@ class Image:
     entries: dict[int, Entry] = field(default_factory=dict)
     last_index: int = 0
 
-    def copy(self) -> "Image":
+    def copy(self) -> Image:
         """Return an image that changes on its own."""
         return Image(self.hard_state, self.saved, dict(self.entries), self.last_index)
 
@@ -40,7 +40,7 @@ class Image:
         """Whether this entry is here, or in the snapshot."""
         return self.saved.meta.index >= index or self.term(index) == term
 
-    def carry_out(self, write: "Ready | Saved", staged: Saved | None) -> None:
+    def carry_out(self, write: Ready | Saved, staged: Saved | None) -> None:
         """Do one write: all of it or none."""
         if isinstance(write, Saved):
             if write.meta.index > self.saved.meta.index:

@@ -65,7 +65,7 @@ class BacklogMachine(CountingMachine):
         super().__init__()
         self.kept: dict[int, int] = {}
 
-    def blank(self) -> "BacklogMachine":
+    def blank(self) -> BacklogMachine:
         return BacklogMachine()
 
     def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:

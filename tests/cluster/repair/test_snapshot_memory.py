@@ -32,7 +32,7 @@ SMALL_ROWS = 3
 
 
 class WideMachine(BacklogMachine):
-    def blank(self) -> "WideMachine":
+    def blank(self) -> WideMachine:
         return WideMachine()
 
     def checkpoint(self, *, full: bool) -> list[Row]:

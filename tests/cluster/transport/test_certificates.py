@@ -43,7 +43,7 @@ class Pair:
         self.networks[1] = self._make_second()
         await self.networks[1].start()
 
-    async def __aenter__(self) -> "Pair":
+    async def __aenter__(self) -> Pair:
         for network in self.networks:
             await network.start()
         return self

@@ -54,7 +54,7 @@ async def replies_to(call: grpc.aio.StreamStreamCall[bytes, bytes], *frames: byt
             await call.write(frame)
         while (answer := await call.read()) is not grpc.aio.EOF:
             replies.append(answer)
-    except (grpc.aio.AioRpcError, asyncio.InvalidStateError):
+    except grpc.aio.AioRpcError, asyncio.InvalidStateError:
         pass
     return replies
 

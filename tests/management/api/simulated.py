@@ -59,7 +59,7 @@ class SimulatedApi(ApiDriver):
         self,
         cluster: SimCluster,
         node: int,
-        others: dict[int, "SimulatedApi"],
+        others: dict[int, SimulatedApi],
         links: LinkManager | None = None,
     ) -> None:
         self.cluster, self._others = cluster, others

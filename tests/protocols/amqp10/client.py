@@ -46,7 +46,7 @@ class Delivery(NamedTuple):
 class Link:
     """`attached`, `detached` and `flows` are the server's frames. `outcomes` are by delivery id."""
 
-    session: "Session" = field(repr=False)
+    session: Session = field(repr=False)
     attach: p.Attach
     delivery_count: int = 0
     limit: int = 0  # the delivery count at which the credit ends
@@ -163,7 +163,7 @@ class Link:
 class Session:
     """Each flow opens the incoming window to `window` frames. `begun` and `ended` are the server's frames."""
 
-    def __init__(self, client: "Client", channel: int, *, window: int, first_id: int) -> None:
+    def __init__(self, client: Client, channel: int, *, window: int, first_id: int) -> None:
         self.client, self.channel = client, channel
         self.window = self.incoming_limit = window
         self.next_outgoing_id = self.next_delivery_id = first_id

@@ -213,7 +213,7 @@ class Decoder:
         assert ends or len(self.pending) < 5, "the remaining length has more than four bytes"
         return packets
 
-    def _decode(self, first: int, fields: "_FieldReader") -> Packet:
+    def _decode(self, first: int, fields: _FieldReader) -> Packet:
         found = Packet(KINDS[first // 16])
         is_5 = self.version == 5
         assert found.kind == "PUBLISH" or first % 16 == 2 * (found.kind == "PUBREL"), "wrong flags"
@@ -238,7 +238,7 @@ class Decoder:
         assert not fields.has_more(), f"{found.kind} is too long"
         return found
 
-    def _decode_publish(self, found: Packet, first: int, fields: "_FieldReader") -> None:
+    def _decode_publish(self, found: Packet, first: int, fields: _FieldReader) -> None:
         found.dup, found.qos, found.retain = bool(first & 8), first % 8 // 2, bool(first & 1)
         assert found.qos in ((1, 2) if found.dup else (0, 1, 2)), "wrong flags"
         found.topic = fields.string()

@@ -30,7 +30,7 @@ class Client:
         self._broker = broker
         self._decoder = Decoder("1.0")
 
-    def log_in(self, version: str = "1.2") -> "Client":
+    def log_in(self, version: str = "1.2") -> Client:
         (answer,) = self.say(
             f"CONNECT accept-version:{version} login:{USER} passcode:{PASSWORD} host:{VHOST}"
         )

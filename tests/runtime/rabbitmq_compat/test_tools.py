@@ -37,7 +37,7 @@ CHECKS = [
 
 
 class Answers(BaseHTTPRequestHandler):
-    server: "Node"
+    server: Node
 
     def do_GET(self) -> None:
         node = self.server

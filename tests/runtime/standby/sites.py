@@ -77,7 +77,7 @@ class Primary:
         assert answer.json["routed"], answer.json
 
     @contextlib.asynccontextmanager
-    async def serving(self) -> AsyncIterator["Primary"]:
+    async def serving(self) -> AsyncIterator[Primary]:
         @web.middleware
         async def spoil(request: web.Request, handler: Any) -> Any:
             word = [*request.path.split("/"), ""][3]
@@ -122,7 +122,7 @@ class Blank:
         )
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator["Blank"]:
+    async def running(self) -> AsyncIterator[Blank]:
         config, stop = self.config, asyncio.Event()
         (http,) = listen(Address("127.0.0.1", 0), "http")
         self.url = f"http://127.0.0.1:{http.getsockname()[1]}"

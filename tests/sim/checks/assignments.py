@@ -38,7 +38,7 @@ Places = tuple[list[runs.Run], list[runs.Run], list[runs.Run], int, bool, bool]
 class Assignments:
     """Call `judge` after the model of the log has been brought up to date."""
 
-    def __init__(self, run: "Run", queue: str, checks: LimitChecks) -> None:
+    def __init__(self, run: Run, queue: str, checks: LimitChecks) -> None:
         self._run, self._name, self._checks = run, queue, checks
         self._stamps: dict[tuple[int, int, int], Stamp] = {}  # by group, index and term
         self._foremost: dict[int, tuple[int, int]] = {}  # by group: the last index, and the call for it

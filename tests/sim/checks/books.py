@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from tests.sim.run import Run
 
 
-def check_books(run: "Run") -> None:
+def check_books(run: Run) -> None:
     """Call this when all has come to rest."""
     for name, uid in run.uids.items():
         machines = [machine for core in run.cluster.cores.values() for machine in core.shards.values()]
@@ -23,7 +23,7 @@ def check_books(run: "Run") -> None:
             _check_queue(run, name, books)
 
 
-def _check_queue(run: "Run", name: str, books: BooksSummary) -> None:
+def _check_queue(run: Run, name: str, books: BooksSummary) -> None:
     def within(what: str, low: int, count: int, high: int) -> None:
         low = low if is_whole else 0
         require(low <= count <= high, "books", f"{name} has {count} {what}, not {low} to {high}: {books}")

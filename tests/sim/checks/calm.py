@@ -21,7 +21,7 @@ QUEUE = "calm"
 
 
 class CalmChecks(Part):
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run)
         self._serving: set[int] = set()
         self._holders: dict[Message, int] = {}  # the node that has delivered each last

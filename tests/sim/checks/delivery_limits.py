@@ -34,7 +34,7 @@ class Rules(NamedTuple):
     is_fair: bool = False
 
     @classmethod
-    def of(cls, arguments: Mapping[str, Any]) -> "Rules":
+    def of(cls, arguments: Mapping[str, Any]) -> Rules:
         is_ordered = "x-order-by" in arguments
         return cls(
             _interval_ms(arguments.get("x-delivery-rate")),

@@ -69,7 +69,7 @@ class ExitChecks(Part):
         on_exit: called with each.
     """
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run)
         self.on_exit: list[Callable[[Leaving], None]] = []
         self._queue_names: dict[int, str] = {}  # by uid, also of deleted queues

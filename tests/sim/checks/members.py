@@ -29,7 +29,7 @@ CROSSING_MS = 200
 class MemberChecks:
     """Watches a run. What has happened is counted in `Run.changes`."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self._run, self._world, self._model = run, run.world, run.model
         self._counts: Counter[str] = run.changes
         self._roster = run.model.roster  # the one before the newest, while that is being checked

@@ -76,7 +76,7 @@ def _require(core: NodeCore, what: str, real: int, counted: int, slack_bytes: in
         )
 
 
-def _compared_alone(core: NodeCore, scale: "Scale") -> Iterator[tuple[str, int, int, int]]:
+def _compared_alone(core: NodeCore, scale: Scale) -> Iterator[tuple[str, int, int, int]]:
     """What has a count of its own, each with its real bytes, its counted bytes, and their slack."""
     sizes = Sizes()
     for machine in core.queues.values():

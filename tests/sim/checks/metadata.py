@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class MetadataChecks:
     """Attributes: answered: the newest entry whose change a session has been told of; answers: how many there were."""
 
-    def __init__(self, cluster: "SimCluster") -> None:
+    def __init__(self, cluster: SimCluster) -> None:
         self._cluster = cluster
         self.answered = self.answers = 0
         self._unbound_until_ms = 0

@@ -115,7 +115,7 @@ class Reference:
 
 
 @contextmanager
-def watching(run: "Run") -> Iterator[None]:
+def watching(run: Run) -> Iterator[None]:
     """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
     dispatch_batches, on_replica_caught_up = GroupRunner.dispatch_batches, ReplicaSet.on_replica_caught_up
 
@@ -142,7 +142,7 @@ def watching(run: "Run") -> Iterator[None]:
 class RelayChecks:
     """Call `check` when a replica has moved. What has happened is counted in `Run.changes`."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self._run, self._counts = run, run.changes
         self._references: dict[int, Reference] = {}
         self._unchecked: list[tuple[int, Epoch, list[str]]] = []

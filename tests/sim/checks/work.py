@@ -276,7 +276,7 @@ class _Counts(NamedTuple):
     slices_left: int
 
     @classmethod
-    def of(cls, machine: Any) -> "_Counts":
+    def of(cls, machine: Any) -> _Counts:
         if not isinstance(machine, QueueMachine):
             return cls({}, engine.ASSIGN_SLICES_MAX)
         by_queue = {uid: _counts_of(queue) for uid, queue in machine.stored_queues().items()}
@@ -290,7 +290,7 @@ class _Counts(NamedTuple):
     def scanned(self) -> int:
         return self.largest + len(self.by_queue)
 
-    def moved_since(self, before: "_Counts") -> int:
+    def moved_since(self, before: _Counts) -> int:
         """The slices that were assigned, and the most that has changed in one queue, as far as the limits allow it."""
         most, nothing = 0, (0,) * 7
         for uid in self.by_queue.keys() | before.by_queue.keys():

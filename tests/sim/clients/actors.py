@@ -42,7 +42,7 @@ DRAIN_MS = 60
 class Actor:
     """A client with one connection and one channel. Subclasses say what to do when it is open."""
 
-    def __init__(self, run: "Run", name: str, nodes: tuple[int, ...] | None = None) -> None:
+    def __init__(self, run: Run, name: str, nodes: tuple[int, ...] | None = None) -> None:
         """Args: nodes: where it may connect; None: anywhere."""
         self.run, self.name = run, name
         self.rng = run.rng
@@ -146,7 +146,7 @@ class Actor:
 class QueueCreator(Actor):
     """Declares a durable queue, and binds it to its exchange in `Run.bindings`."""
 
-    def __init__(self, run: "Run", queue: str, arguments: Table | None = None, *, exchange: str = "") -> None:
+    def __init__(self, run: Run, queue: str, arguments: Table | None = None, *, exchange: str = "") -> None:
         super().__init__(run, f"founder-{queue}")
         self.queue, self.arguments = queue, arguments
         self.exchange = exchange or run.bindings.get(queue)
@@ -171,7 +171,7 @@ class Publisher(Actor):
 
     def __init__(
         self,
-        run: "Run",
+        run: Run,
         name: str,
         routes: list[tuple[str, str, tuple[str, ...]]],
         nodes: tuple[int, ...] | None = None,
@@ -233,7 +233,7 @@ class Probe(Publisher):
     """Shows that a node confirms for a route. `sends_one`: it waits for each answer, because there are many."""
 
     def __init__(
-        self, run: "Run", node: int, route: tuple[str, str, tuple[str, ...]], *, sends_one: bool = False
+        self, run: Run, node: int, route: tuple[str, str, tuple[str, ...]], *, sends_one: bool = False
     ) -> None:
         super().__init__(run, f"probe{node}-{route[1] or route[0]}", [route], (node,))
         self.node, self._sends_one = node, sends_one
@@ -249,7 +249,7 @@ class Consumer(Actor):
     """Consumes or gets from one queue; acks, requeues, lingers, cancels, dies."""
 
     def __init__(
-        self, run: "Run", name: str, queue: str, *, mode: str = "ack", nodes: tuple[int, ...] | None = None
+        self, run: Run, name: str, queue: str, *, mode: str = "ack", nodes: tuple[int, ...] | None = None
     ) -> None:
         """Args: mode: ack, no_ack, get or drain (always acks, never dies)."""
         super().__init__(run, name, nodes)
@@ -445,7 +445,7 @@ class Consumer(Actor):
 class MistakenReader(Actor):
     """Takes an ordinary queue for a stream. Its acks would remove the messages, so it must get none."""
 
-    def __init__(self, run: "Run", queue: str) -> None:
+    def __init__(self, run: Run, queue: str) -> None:
         super().__init__(run, f"mistaken-{queue}")
         self.queue = queue
         self._has_asked = False
@@ -474,7 +474,7 @@ class Purger(Publisher):
     Like the management page, it sometimes purges only what its node had a while ago.
     """
 
-    def __init__(self, run: "Run", name: str, queue: str) -> None:
+    def __init__(self, run: Run, name: str, queue: str) -> None:
         super().__init__(run, name, [("", queue, (queue,))])
         self.queue = queue
         run.history.may_lose[queue] = None
@@ -550,7 +550,7 @@ def _present_bound(core: NodeCore, record: QueueRecord) -> commands.PurgeBound |
 class Owner(Consumer):
     """Has an exclusive queue, which somebody on any node publishes to through the default exchange."""
 
-    def __init__(self, run: "Run", name: str) -> None:
+    def __init__(self, run: Run, name: str) -> None:
         super().__init__(run, name, "", mode="no_ack")
         self.is_small = run.seed % 2 == 1  # then the queue is full for a while, until its consumer begins
         self.lives: list[tuple[str, SimClient]] = []  # queues it had, and the connection of each
@@ -589,7 +589,7 @@ class Owner(Consumer):
 class Replier(Publisher):
     """Publishes to whatever exclusive queues there are."""
 
-    def __init__(self, run: "Run", name: str) -> None:
+    def __init__(self, run: Run, name: str) -> None:
         super().__init__(run, name, [])
 
     def act(self) -> None:

@@ -15,7 +15,7 @@ QUEUES = 3
 class PassiveDeclarer(Actor):
     """Asks passively, on some node, whether a queue exists."""
 
-    def __init__(self, run: "Run", name: str) -> None:
+    def __init__(self, run: Run, name: str) -> None:
         super().__init__(run, name)
         self.asked = ""
         self.expected: bool | None = None
@@ -48,7 +48,7 @@ class PassiveDeclarer(Actor):
 class Declarer(Actor):
     """Changes a few queues of its own, one request at a time, and has a `PassiveDeclarer` verify each."""
 
-    def __init__(self, run: "Run", name: str) -> None:
+    def __init__(self, run: Run, name: str) -> None:
         super().__init__(run, name)
         self.witness = PassiveDeclarer(run, f"{name}-witness")
         self.known: dict[str, bool] = {f"t{run.new_number()}": False for _ in range(QUEUES)}

@@ -20,7 +20,7 @@ class FaultBudget:
         is_frozen: somebody has asked for fewer than `VOTERS_MIN` replicas, which may take effect at any time.
     """
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self._run = run
         self.dead: set[int] = set()
         self.is_frozen = False

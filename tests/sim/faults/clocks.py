@@ -21,7 +21,7 @@ ALL_WRONG = 0.2
 class Clocks:
     """What the wall clocks of a run show, as an offset from the world's time."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self._run = run
         self._rng = rng = random.Random(f"clocks of {run.seed}")
         nodes = range(1, run.node_count + 1)

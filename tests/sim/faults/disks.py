@@ -31,7 +31,7 @@ CLUSTER = "founded"
 class DiskFaults:
     """Strikes now and then until `stop`."""
 
-    def __init__(self, run: "Run", counts: dict[str, int]) -> None:
+    def __init__(self, run: Run, counts: dict[str, int]) -> None:
         self._run, self._world, self._counts = run, run.world, counts
         self._chance = random.Random(f"disks {run.seed}")
         self._is_stopped = False

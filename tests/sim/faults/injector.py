@@ -25,7 +25,7 @@ SLOW_PAUSES_MS = (60, 250, 700)
 class Faults:
     """Something goes wrong every few virtual milliseconds until `stop`."""
 
-    def __init__(self, run: "Run", *, spares_stores: bool = False) -> None:
+    def __init__(self, run: Run, *, spares_stores: bool = False) -> None:
         self.run, self.world, self.rng = run, run.world, run.rng
         self.stopped = False
         self._has_power = True
@@ -374,7 +374,7 @@ class BadTopology:
         "low on disk",
     )
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         world, rng = run.world, run.rng
         run.faults.stop()
         self.kind = rng.choice(self.KINDS)

@@ -20,7 +20,7 @@ BEFORE_MS_MAX = 300
 class LongStop(Part):
     since = Behaviour.RELEASE_1_3
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run)
         self._chance = random.Random(f"long stop of {run.seed}")
 
@@ -45,7 +45,7 @@ class LongStop(Part):
 class Holder(Actor):
     """Fills a queue, and keeps it in use by declarations. A consumer would count as a use until its node is back."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run, "holder")
         self.has_queue = False
 

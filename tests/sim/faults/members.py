@@ -47,7 +47,7 @@ MEMBERS_MAX = 6
 class MemberFaults:
     """Changes the members now and then until `stop`."""
 
-    def __init__(self, faults: "Faults") -> None:
+    def __init__(self, faults: Faults) -> None:
         self._faults, self._budget = faults, faults.budget
         self._run = run = faults.run
         self._world, self._cluster = run.world, run.cluster

@@ -49,7 +49,7 @@ PAUSING_EVERY = 32
 """Of every so many seeds one has a queue that is paused, and no other feature. Another one has queues that end."""
 
 
-def chosen(run: "Run") -> list[Feature]:
+def chosen(run: Run) -> list[Feature]:
     """Those that a run has, with what each has drawn for its queue."""
     rng = random.Random(f"features of {run.seed}")
     if run.seed % ONLINE_EVERY == ONLINE_EVERY - 3:

@@ -36,7 +36,7 @@ class Feature(Part):
     is_open = False
     reasons: tuple[str, ...] = ()
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         """Args: rng: for what is drawn once; clients draw from that of the run."""
         super().__init__(run)
         self.rng = rng
@@ -78,11 +78,11 @@ class Feature(Part):
         raise NotImplementedError
 
     @property
-    def model(self) -> "GroupModel":
+    def model(self) -> GroupModel:
         """What is known to be committed in the group of the queue."""
         return self.run.model.groups[self.run.groups[self.name]]
 
-    def arrival(self, message: Message) -> "Arrival":
+    def arrival(self, message: Message) -> Arrival:
         """When a message came to the queue; it has."""
         return self.model.arrivals[message]
 

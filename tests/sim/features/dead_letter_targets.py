@@ -27,7 +27,7 @@ class FullTarget(Plain):
     since = Behaviour.RELEASE_1_3
     reasons = ("maxlen",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         run.limits.constants.append((dead_lettering, "RETRY_MS", 100))
 

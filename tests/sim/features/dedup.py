@@ -25,7 +25,7 @@ class Dedup(Plain):
 
     name = "dedup"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self._displacing_count = 0
         self._displaced: list[Message] = []

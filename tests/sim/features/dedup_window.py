@@ -34,7 +34,7 @@ class DedupLimits(Plain):
     name = "window"
     since = Behaviour.RELEASE_1_1
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.ids_max = rng.choice((0, 0, 0, 3, 10))
         self.ids: dict[Message, int] = {}

@@ -18,7 +18,7 @@ class Delays(Feature):
 
     name = "delay"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.waits: dict[Message, tuple[int, int]] = {}  # milliseconds, and a time
         run.history.unordered[self.name] = None

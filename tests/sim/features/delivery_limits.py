@@ -62,7 +62,7 @@ SHARE_MIN = 0.95
 class DeliveryLimits(Plain):
     name = "limited"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.keys: dict[Message, int] = {}
         self.checks = LimitChecks(self.keys, run.changes)

@@ -32,7 +32,7 @@ class KeyOrder(Plain):
     name = "ordered"
     since = Behaviour.RELEASE_0_5
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.key_count = rng.choice((4, 8, 30))
         self.has_retries = rng.random() < 0.5

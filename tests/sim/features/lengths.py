@@ -22,7 +22,7 @@ class DropHead(Plain):
     is_open = True
     reasons = ("maxlen",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.length_max = rng.choice((0, 1, 5, 30))
         self.dropped: dict[Message, None] = {}
@@ -74,7 +74,7 @@ class RejectPublish(Plain):
 
     name = "refuse"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.length_max = rng.choice((0, 1, 5, 30))
         self.buries = rng.random() < 0.5

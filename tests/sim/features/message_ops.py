@@ -33,7 +33,7 @@ class MessageOps(Plain):
     is_open = True
     reasons = ("rejected",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.actions = [MessageAction.DELETE, MessageAction.MOVE]
         if rng.random() < 0.5:

@@ -31,7 +31,7 @@ class Priorities(Feature):
 
     name = "prio"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.priority_max = rng.choice((1, 5, 255))
         self.priorities: dict[Message, int] = {}

@@ -30,7 +30,7 @@ class Retries(Plain):
     is_open = True
     reasons = ("delivery_limit",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.limit = rng.choice((0, 1, 2))
         self.is_delayed = rng.random() < 0.5
@@ -125,7 +125,7 @@ class NackingConsumer(Consumer):
 class BriefPublisher(Publisher):
     """Publishes only a few messages, because `PoisonedWorker` takes one at a time."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run, f"publisher-{POISONED}", [("", POISONED, (POISONED,))])
 
     def act(self) -> None:
@@ -136,7 +136,7 @@ class BriefPublisher(Publisher):
 class PoisonedWorker(Consumer):
     """Has a prefetch of 1. It always requeues the first message that it has got, and acks all others."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run, f"consumer-{POISONED}", POISONED)
         self.pace_ms = min(self.pace_ms, 20)
         self.poison: Message | None = None

@@ -29,7 +29,7 @@ class StrandedLetters(Plain):
     name = "stranded"
     reasons = ("expired",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         run.limits.constants.append((dead_lettering, "RETRY_MS", 100))
         self._is_calm = False

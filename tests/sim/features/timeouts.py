@@ -20,7 +20,7 @@ class Timeouts(Plain):
     name = "slow"
     is_open = True
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.timeout_ms = rng.choice((100, 400, 1_500))
         self.settled_ts: dict[
@@ -169,7 +169,7 @@ class Expiring(Feature):
 class User(Actor):
     """Declares a queue, and checks later whether it exists."""
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         super().__init__(run, "user-brief")
         self.queue = ""
         self.expires_ms = 0

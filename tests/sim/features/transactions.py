@@ -41,7 +41,7 @@ class Transactions(Plain):
     def properties(self, _: Message) -> BasicProperties:
         return BasicProperties(expiration=self.run.rng.choice((None, None, str(LONG_MS))))
 
-    def has_landed(self, move: "Move") -> bool:
+    def has_landed(self, move: Move) -> bool:
         """Whether it is committed, in whichever shard had the queue."""
         return any(move.put[0] in group.messages for group in self.run.model.groups.values())
 

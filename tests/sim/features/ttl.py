@@ -20,7 +20,7 @@ class TimeToLive(Plain):
     name = "ttl"
     reasons = ("expired",)
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.ttl_ms = rng.choice((0, 40, 400, 3_000))
         self.lives: dict[Message, int] = {}

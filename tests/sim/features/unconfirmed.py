@@ -33,7 +33,7 @@ class Unconfirmed(Feature):
 
     name = "unconfirmed"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.results: dict[bytes, list[Message]] = {}  # by the name of their job
         self._is_drained_by_others = False
@@ -91,7 +91,7 @@ class Unconfirmed(Feature):
 
 
 class UnconfirmedPublisher(Publisher):
-    def __init__(self, run: "Run", queue: str) -> None:
+    def __init__(self, run: Run, queue: str) -> None:
         super().__init__(run, f"publisher-{queue}", [("", queue, (queue,))])
 
     def begin(self) -> None:

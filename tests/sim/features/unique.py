@@ -27,7 +27,7 @@ HEADER = "x-deduplication-header"
 class UniqueQueue(Plain):
     since = Behaviour.RELEASE_1_1
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.ids: dict[Message, str] = {}  # but for the duplicates
         self.duplicates: list[Message] = []  # confirmed while their job was unacked
@@ -61,7 +61,7 @@ class UniqueJobs(UniqueQueue):
 
     name = "unique"
 
-    def __init__(self, run: "Run", rng: random.Random) -> None:
+    def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.others = (UntilDelivered(run, rng), HandedOut(run, rng))
 

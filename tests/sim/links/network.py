@@ -96,7 +96,7 @@ class Accepted(SimSocket):
 class LinkSocket:
     """A `Socket`. What it has sent still arrives after the end of its process."""
 
-    def __init__(self, dialer: "SimDialer", uri: Uri, receiver: Receiver) -> None:
+    def __init__(self, dialer: SimDialer, uri: Uri, receiver: Receiver) -> None:
         network = dialer.network
         self.uri, self.owner = uri, dialer.sim
         self._network, self._receiver = network, receiver

@@ -69,7 +69,7 @@ class Gauges:
         peak_percent: of the limit, on any node.
     """
 
-    def __init__(self, run: "Run") -> None:
+    def __init__(self, run: Run) -> None:
         self._run = run
         self._by_node: dict[int, Gauge] = {}
         self._empty: Counter[Holder] = Counter()

@@ -40,7 +40,7 @@ UNIQUE: Table = {"x-message-deduplication": True}
 class Greedy(Actor):
     """`left`: how many more things it asks for."""
 
-    def __init__(self, run: "Run", name: str, left: int = 1) -> None:
+    def __init__(self, run: Run, name: str, left: int = 1) -> None:
         super().__init__(run, name)
         self.pace_ms, self.left = PACE_MS, left
 
@@ -57,7 +57,7 @@ class Flooder(Greedy):
 
     def __init__(
         self,
-        run: "Run",
+        run: Run,
         name: str,
         *,
         count: int = 4_000,
@@ -96,7 +96,7 @@ class Scheduler(Flooder):
 class Worker(Greedy):
     """Consumes from so many `queues`. Its `answer` to all deliveries is `ack`, `nack`, or none."""
 
-    def __init__(self, run: "Run", name: str, *, answer: str = "", queues: int = 1) -> None:
+    def __init__(self, run: Run, name: str, *, answer: str = "", queues: int = 1) -> None:
         super().__init__(run, name, DELIVERIES_MAX * queues)
         self._answer, self._queues = answer, queues
         self.pace_ms = ACK_MS if answer == "ack" else PACE_MS
@@ -121,7 +121,7 @@ class Worker(Greedy):
 class PolicySetter(Greedy):
     """Gives the queues a policy when they have a backlog of `count` messages."""
 
-    def __init__(self, run: "Run", name: str, *, definition: Table, count: int) -> None:
+    def __init__(self, run: Run, name: str, *, definition: Table, count: int) -> None:
         super().__init__(run, name)
         self._definition, self._count = definition, count
 
@@ -142,7 +142,7 @@ class PolicySetter(Greedy):
 class Declarer(Greedy):
     """Declares queues, or exchanges with a binding."""
 
-    def __init__(self, run: "Run", name: str, *, is_binding: bool = False) -> None:
+    def __init__(self, run: Run, name: str, *, is_binding: bool = False) -> None:
         super().__init__(run, name, THINGS_MAX)
         self._is_binding = is_binding
 
@@ -174,7 +174,7 @@ class TopicFlooder(Flooder):
 class Devices:
     """MQTT clients, each with a new id. They leave a session or retained messages behind."""
 
-    def __init__(self, run: "Run", name: str, *, is_retaining: bool = False) -> None:
+    def __init__(self, run: Run, name: str, *, is_retaining: bool = False) -> None:
         self._run, self._name, self._is_retaining = run, name, is_retaining
         self.left = 2 * THINGS_MAX
         self._sockets: list[SimMqttClient] = []
@@ -226,7 +226,7 @@ class Namer(ProtocolActor):
 
     sessions = staticmethod(partial(StreamSession, options=StreamOptions()))
 
-    def __init__(self, run: "Run", name: str, *, is_publishing: bool = False) -> None:
+    def __init__(self, run: Run, name: str, *, is_publishing: bool = False) -> None:
         super().__init__(run, f"{name}0")
         self._is_publishing, self.left, self._output = is_publishing, 3 * THINGS_MAX, b""
 
@@ -262,7 +262,7 @@ class Greed(NamedTuple):
     """The arguments of its queues, and its clients. A fanout exchange of its name leads to the queues."""
 
     queues: list[Table]
-    clients: list[Callable[["Run", str], Client]]
+    clients: list[Callable[[Run, str], Client]]
 
 
 def _policy_on_backlog(definition: Table) -> Greed:

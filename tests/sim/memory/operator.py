@@ -46,7 +46,7 @@ Command = Callable[[int], commands.Parts]
 class Operator:
     """`close_connections` ends those of the greedy clients."""
 
-    def __init__(self, run: "Run", gauges: Gauges, close_connections: Callable[[], None]) -> None:
+    def __init__(self, run: Run, gauges: Gauges, close_connections: Callable[[], None]) -> None:
         self._run, self._gauges = run, gauges
         self._unanswered = 0
         self._actions: dict[str, Callable[[], None]] = {

@@ -109,7 +109,7 @@ class SmallMemory(Part):
     """
 
     def __init__(
-        self, run: "Run", rng: random.Random, *, is_alone: bool = False, greeds: Sequence[str] = ()
+        self, run: Run, rng: random.Random, *, is_alone: bool = False, greeds: Sequence[str] = ()
     ) -> None:
         super().__init__(run)
         self._is_alone = is_alone

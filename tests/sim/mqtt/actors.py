@@ -37,7 +37,7 @@ class Publisher(MqttClient):
 class Meter(MqttClient):
     """It has a topic of its own, and publishes one message whenever it is told to."""
 
-    def __init__(self, part: "Mqtt", topic: str, *, nodes: tuple[int, ...]) -> None:
+    def __init__(self, part: Mqtt, topic: str, *, nodes: tuple[int, ...]) -> None:
         super().__init__(part, topic, expiry_s=0, nodes=nodes)
         self.restlessness /= 5
 
@@ -51,7 +51,7 @@ class Repeater(MqttClient):
 
     is_listening = True
 
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         super().__init__(part, "repeater", expiry_s=KEPT_S)
         self.restlessness = 0
 
@@ -63,7 +63,7 @@ class Repeater(MqttClient):
 class Retainer(MqttClient):
     """The only writer of its topics."""
 
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         super().__init__(part, "retainer", expiry_s=KEPT_S)
         self._qos = self.rng.choice((1, 2))
 
@@ -77,7 +77,7 @@ class Subscriber(MqttClient):
 
     def __init__(
         self,
-        part: "Mqtt",
+        part: Mqtt,
         name: str,
         filters: tuple[str, ...],
         *,
@@ -192,7 +192,7 @@ class Life:
 class Device(MqttClient):
     """Each connection has a will, and begins with a birth message on the same topic."""
 
-    def __init__(self, part: "Mqtt", name: str) -> None:
+    def __init__(self, part: Mqtt, name: str) -> None:
         expiry_s, self._delay_s = part.run.rng.choice(
             ((0, 0), (0, 1), (KEPT_S, 0), (KEPT_S, 1), (KEPT_S, 600), (1, 600))
         )
@@ -261,7 +261,7 @@ class Device(MqttClient):
 class FormerSelf(MqttClient):
     """A device under its old client id. Its retained will is due when its session ends, 3 s after it has gone."""
 
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         super().__init__(part, "former-self", expiry_s=3, version=5)
         self.restlessness = 0
 
@@ -280,7 +280,7 @@ class FormerSelf(MqttClient):
 class LaterSelf(MqttClient):
     """The same device under a new client id. It retains that it is back."""
 
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         super().__init__(part, "later-self", expiry_s=0)
         self.restlessness = 0
         self._birth: Message | None = None
@@ -297,7 +297,7 @@ class LaterSelf(MqttClient):
 class Sensor:
     """Says CONNECT, PUBLISH and DISCONNECT at once, and closes."""
 
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         self._run, self._history = part.run, part.history
         self.is_calm = False
         self.sent: list[tuple[int, Message]] = []  # with its node
@@ -320,7 +320,7 @@ class Sensor:
 class Probe(Subscriber):
     """Shows that a node serves: a message at QoS 2 comes back through the probe's own persistent session."""
 
-    def __init__(self, part: "Mqtt", node: int) -> None:
+    def __init__(self, part: Mqtt, node: int) -> None:
         super().__init__(part, f"probe{node}", (f"p/{node}",), expiry_s=KEPT_S, nodes=(node,))
         self.restlessness = 0
         self._message: Message | None = None
@@ -336,7 +336,7 @@ class Probe(Subscriber):
 
 
 class AmqpPublisher(Actor):
-    def __init__(self, part: "Mqtt") -> None:
+    def __init__(self, part: Mqtt) -> None:
         super().__init__(part.run, "amqp-publisher")
         self.part = part
         self._sent: dict[int, Message] = {}
@@ -366,7 +366,7 @@ class AmqpPublisher(Actor):
 class AmqpConsumer(Actor):
     """Binds a queue to all that is witnessed of `amq.topic`."""
 
-    def __init__(self, part: "Mqtt", queue: str) -> None:
+    def __init__(self, part: Mqtt, queue: str) -> None:
         super().__init__(part.run, "amqp-consumer")
         self.part, self.queue = part, queue
         self.receiver = Receiver(queue, 2, is_ordered=False)

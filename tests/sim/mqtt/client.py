@@ -52,7 +52,7 @@ class MqttClient:
     """
 
     def __init__(
-        self, part: "Mqtt", name: str, *, expiry_s: int, version: int = 0, nodes: tuple[int, ...] = ()
+        self, part: Mqtt, name: str, *, expiry_s: int, version: int = 0, nodes: tuple[int, ...] = ()
     ) -> None:
         self.part, self.run = part, part.run
         self.name, self.expiry_s, self.nodes = name, expiry_s, nodes

@@ -47,7 +47,7 @@ class Message:
     is_acked: bool = False
     is_stray: bool = False
     sendings: list[tuple[int, int]] = field(default_factory=list)
-    owed: "list[Span]" = field(default_factory=list)
+    owed: list[Span] = field(default_factory=list)
 
     @property
     def payload(self) -> bytes:
@@ -74,7 +74,7 @@ class Receiver:
 
     name: str
     qos: int
-    socket: "SimSocket | None" = None
+    socket: SimSocket | None = None
     is_ordered: bool = True
     qos_owed: int = 2
     arrivals: Counter[Message] = field(default_factory=Counter)
@@ -89,7 +89,7 @@ class Span:
 
     receiver: Receiver
     filter: str
-    socket: "SimSocket"
+    socket: SimSocket
     is_acked: bool = False
 
     def matches(self, topic: str) -> bool:
@@ -99,7 +99,7 @@ class Span:
 class MqttHistory:
     """Attributes: seen: how often the situations came up that the checks are about."""
 
-    def __init__(self, cluster: "SimCluster", seen: Counter[str]) -> None:
+    def __init__(self, cluster: SimCluster, seen: Counter[str]) -> None:
         self._cluster = cluster
         self.seen = seen
         self.messages: dict[bytes, Message] = {}
@@ -110,7 +110,7 @@ class MqttHistory:
 
     # -- subscriptions ---------------------------------------------------------------------------------
 
-    def subscribe(self, receiver: Receiver, topic_filter: str, socket: "SimSocket") -> Span:
+    def subscribe(self, receiver: Receiver, topic_filter: str, socket: SimSocket) -> Span:
         span = Span(receiver, topic_filter, socket)
         self.spans.append(span)
         return span

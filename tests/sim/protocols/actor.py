@@ -14,7 +14,7 @@ DROP_RATIO = 0.01
 
 
 class ActorSocket(SimSocket):
-    def __init__(self, actor: "ProtocolActor", node: int) -> None:
+    def __init__(self, actor: ProtocolActor, node: int) -> None:
         self._actor = actor
         super().__init__(actor.run.cluster, node, None)
 

@@ -37,7 +37,7 @@ class Reader(StreamActor):
         next_offsets: by the id of each subscription that it has not ended.
     """
 
-    def __init__(self, readers: "LocalReaders") -> None:
+    def __init__(self, readers: LocalReaders) -> None:
         super().__init__(readers.protocol)
         self._seen = readers.seen
 

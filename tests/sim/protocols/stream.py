@@ -50,7 +50,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 class StreamActor(ProtocolActor):
     sessions = staticmethod(partial(StreamSession, options=StreamOptions()))
 
-    def __init__(self, part: "StreamProtocol") -> None:
+    def __init__(self, part: StreamProtocol) -> None:
         super().__init__(part.run, STREAM)
         self.part = part
 
@@ -114,7 +114,7 @@ class Writer(StreamActor):
         entries: all that it has made: an id, and the number of messages.
     """
 
-    def __init__(self, part: "StreamProtocol", name: str) -> None:
+    def __init__(self, part: StreamProtocol, name: str) -> None:
         super().__init__(part)
         self.name = name
         self.entries: list[tuple[int, int]] = []

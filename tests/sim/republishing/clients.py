@@ -38,7 +38,7 @@ class Publish:
 class Sender(Actor):
     """Sends a publish again if it is nacked or its connection ends, and at times although all is well."""
 
-    def __init__(self, part: "Republishing", stage: Stage, name: str) -> None:
+    def __init__(self, part: Republishing, stage: Stage, name: str) -> None:
         super().__init__(stage.site, f"{name}-{stage.queue}")
         self.part, self.stage = part, stage
         self._unconfirmed: dict[int, tuple[Publish, int]] = {}  # by number; with the tag that awaits it, or 0
@@ -110,7 +110,7 @@ class Sender(Actor):
 class Submitter(Sender):
     """Publishes new jobs, most of them with an id."""
 
-    def __init__(self, part: "Republishing", home: Stage) -> None:
+    def __init__(self, part: Republishing, home: Stage) -> None:
         super().__init__(part, home, "submitter")
         self._count = 0
 
@@ -130,7 +130,7 @@ class Submitter(Sender):
 class Worker(Sender):
     """What it does with a job depends only on the job's name, so each redelivery has the same fate."""
 
-    def __init__(self, part: "Republishing", stage: Stage) -> None:
+    def __init__(self, part: Republishing, stage: Stage) -> None:
         super().__init__(part, stage, "worker")
 
     def begin(self) -> None:

@@ -36,7 +36,7 @@ class StreamModel:
         done: by name, the offsets that a reader has acked, or rejected for good.
     """
 
-    def __init__(self, run: "Run", rng: random.Random, name: str, kind: str) -> None:
+    def __init__(self, run: Run, rng: random.Random, name: str, kind: str) -> None:
         self.run, self.name, self.kind = run, name, kind
         self.uid = self.truncated = 0
         self.is_purged = False

@@ -150,7 +150,7 @@ def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT_ALGORITHM) -> tuple
         raise PreconditionFailed(f"unknown hashing algorithm '{algorithm}'")
     try:
         raw = b64decode(text, validate=True)
-    except (Error, ValueError):
+    except Error, ValueError:
         raw = b""
     salt, digest = raw[: -spec.hash_size_bytes], raw[-spec.hash_size_bytes :]
     if not (

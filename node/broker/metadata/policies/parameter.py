@@ -74,6 +74,6 @@ def encode_json_value(value: Any) -> str:
 def _decode_json_value(text: str) -> Any:
     try:
         value = json.loads(text)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         return JsonText(text)
     return JsonText(text) if is_deeper(value, PARAMETER_DEPTH_MAX) else value

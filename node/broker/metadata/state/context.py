@@ -35,7 +35,7 @@ class MetadataContext(SelfSizing):
         self.version: int = NEWEST
         self.effects: list[Any] = []
 
-    def succeed(self, former: "MetadataContext") -> None:
+    def succeed(self, former: MetadataContext) -> None:
         """Go on with what readers keep or compare across a restore."""
         self.routes_version.value += former.routes_version.value + 1
         self.routes_version.topology_change_count += former.routes_version.topology_change_count

@@ -80,7 +80,7 @@ class QueueConfig(NamedTuple):
         """Whether an argument has no effect yet, which a group at `version` knows."""
         return version > self.arguments_version and self.settings != settings_of(self.arguments, version)
 
-    def with_arguments(self, arguments: bytes, version: int) -> "QueueConfig":
+    def with_arguments(self, arguments: bytes, version: int) -> QueueConfig:
         """The configuration that a group at `version` gives the queue."""
         configure = _build_config_cached if len(arguments) <= CACHED_BYTES_MAX else _build_config
         return configure(self[:3], arguments, version)
@@ -91,7 +91,7 @@ class QueueConfig(NamedTuple):
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @staticmethod
-    def decode(data: bytes) -> "QueueConfig":
+    def decode(data: bytes) -> QueueConfig:
         """Raises MalformedCommand if the bytes are too short or of another version."""
         return (_decode_config_cached if len(data) <= CACHED_BYTES_MAX else _decode_config)(data)
 

@@ -27,7 +27,7 @@ class ForgetProgress(NamedTuple):
         return min(self.forgotten, 0xFFFF_FFFF).to_bytes(4) + self.after
 
     @classmethod
-    def unpack(cls, packed: bytes) -> "ForgetProgress":
+    def unpack(cls, packed: bytes) -> ForgetProgress:
         return cls(int.from_bytes(packed[:4]), packed[4:])
 
 

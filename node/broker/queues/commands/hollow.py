@@ -148,7 +148,7 @@ def is_valid(data: bytes) -> bool:
             ):
                 return False
             end += HEAD.size + HEAD.unpack_from(command)[1]
-    except (MalformedCommand, struct.error):
+    except MalformedCommand, struct.error:
         return False
     return end == len(data) and all((a[0], a[1] + a[2]) < b[:2] for a, b in pairwise(rows))
 

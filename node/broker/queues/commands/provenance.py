@@ -22,7 +22,7 @@ class Provenance(NamedTuple):
     def place(self) -> tuple[int, int, int]:
         return self.log_index, self.command_offset, self.record
 
-    def after(self, count: int) -> "Provenance":
+    def after(self, count: int) -> Provenance:
         """Of a later message of the same command."""
         return Provenance(self.generation, self.log_index, self.command_offset, self.record + count)
 

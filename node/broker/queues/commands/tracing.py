@@ -39,7 +39,7 @@ class TraceFlag(NamedTuple):
         return _TRACE_FLAG.pack(*self[:4]) + b"".join(map(pack_text, self.ids)) + place
 
     @classmethod
-    def unpack(cls, packed: bytes) -> "TraceFlag":
+    def unpack(cls, packed: bytes) -> TraceFlag:
         """Raises MalformedCommand."""
         reader = FieldReader(packed)
         token, hop, sent_ms, is_sampled = reader.fixed(_TRACE_FLAG)

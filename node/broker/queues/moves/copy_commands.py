@@ -55,7 +55,7 @@ class ResumePoint(NamedTuple):
         return _RESUME.pack(*self[:-1], *self.end)
 
     @classmethod
-    def decode(cls, reply: bytes) -> "ResumePoint":
+    def decode(cls, reply: bytes) -> ResumePoint:
         move, as_of, incarnation, size_bytes, index, offset, record = _RESUME.unpack(reply)
         return cls(move, as_of, incarnation, size_bytes, (index, offset, record))
 

@@ -19,7 +19,7 @@ class Footprint(NamedTuple):
     message_bytes: int = 0
 
     @classmethod
-    def of(cls, queue: Queue) -> "Footprint":
+    def of(cls, queue: Queue) -> Footprint:
         count_queue_memory(queue, sizes := Sizes())
         state_bytes = sizes.by_holder.total() + queue.dedup_window.pooled_bytes
         return cls(state_bytes, sum(map(len, queue.blocks())), weight_of(queue))

@@ -25,7 +25,7 @@ class StreamNameRounds:
         self._changed_names: list[dict[bytes, None]] = []
 
     @classmethod
-    def of(cls, uid: int, kind: object) -> "StreamNameRounds | None":
+    def of(cls, uid: int, kind: object) -> StreamNameRounds | None:
         """None: it is no stream."""
         return cls(uid, kind) if isinstance(kind, StreamKind) else None
 

@@ -33,8 +33,8 @@ class PlaceTable:
     end: Place = (0, 0, 0)
     _block_start_places: list[list[int]] = field(default_factory=list)
     # Of the entries with the copies, ascending.
-    _indexes: "array[int]" = field(default_factory=lambda: array("Q"))
-    _counts: "array[int]" = field(default_factory=lambda: array("Q"))  # of their `pins`
+    _indexes: array[int] = field(default_factory=lambda: array("Q"))
+    _counts: array[int] = field(default_factory=lambda: array("Q"))  # of their `pins`
     # Packed as they come, because clients wait for their release.
     _packed_pins: list[bytes] = field(default_factory=list)
     _last_found_position: int = 0  # mostly the next run is there, or beside it

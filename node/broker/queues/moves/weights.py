@@ -122,7 +122,7 @@ def sample_places(queue: Queue) -> list[Place]:
     return [(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT] // 2) for run in runs]
 
 
-def _sample_evenly(items: Sequence[T], count_max: int) -> list[T]:
+def _sample_evenly[T](items: Sequence[T], count_max: int) -> list[T]:
     count = min(len(items), count_max)
     return [items[(2 * number + 1) * len(items) // (2 * count)] for number in range(count)]
 

@@ -25,7 +25,7 @@ class Date(NamedTuple):
     ts: int = 0
     writer: int = 0
 
-    def is_newer_than(self, will: "Date") -> bool:
+    def is_newer_than(self, will: Date) -> bool:
         """What a client has written itself is older than its will, whatever the clocks say."""
         return self.ts > will.ts and self.writer != will.writer
 

@@ -39,7 +39,7 @@ class ReplayableKind(Kind[Queue, Engine]):
 
     __slots__ = ("former_retention_ms", "history", "replay")
 
-    def __init__(self, before: "ReplayableKind | None" = None) -> None:
+    def __init__(self, before: ReplayableKind | None = None) -> None:
         """`before`: the kind that the queue has had so far."""
         self.history = before.history if before else None
         self.replay: Replay = before.replay if before else NO_REPLAY

@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import starmap
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.unused import EMPTY_DICT
@@ -138,7 +138,7 @@ class Books:
         return head + accounts
 
     @staticmethod
-    def decode(value: bytes, at: int) -> "tuple[Books, int]":
+    def decode(value: bytes, at: int) -> tuple[Books, int]:
         """Returns the books, and the offset behind them."""
         *numbers, count = _HEAD_LAYOUT.unpack_from(value, at)
         books, start = Books(*numbers), at + _HEAD_LAYOUT.size
@@ -170,7 +170,7 @@ class Departure(NamedTuple):
         return self.is_sent and self.reason not in MOVE_EXITS
 
 
-class ExitObservers(Generic[Q]):
+class ExitObservers[Q]:
     """Who is told of the messages that leave the queues of a machine. That is local to a replica.
 
     An observer is called inside `apply`, when the queue is half changed. So it only takes notes, and changes nothing.

@@ -75,7 +75,7 @@ class Split(NamedTuple):
     head: DueRun | None
 
     @staticmethod
-    def of(block: bytes, positions: list[int]) -> "Split | None":
+    def of(block: bytes, positions: list[int]) -> Split | None:
         """Take the runs at some ascending positions. None: there are none."""
         if not positions:
             return None

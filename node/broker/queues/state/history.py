@@ -73,7 +73,7 @@ class Extent(NamedTuple):
         """The position that its first message had before any replay."""
         return rank_of(self.run, self.start)
 
-    def split(self, position: int) -> "tuple[Extent, Extent]":
+    def split(self, position: int) -> tuple[Extent, Extent]:
         """Cut it before a position inside. Unless it `is_even`, the bytes of each part are an estimate."""
         run, start, ts, size_bytes, is_even, head_bytes = self
         count = position - start

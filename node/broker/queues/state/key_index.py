@@ -42,7 +42,7 @@ class KeyIndex:
     _first_position_by_key: dict[int, int] = field(default_factory=dict)
     _last_position_by_key: dict[int, int] = field(default_factory=dict)  # in the same order
     # A segment is open if it has changed.
-    _segments: "dict[int, bytes | tuple[array[int], array[int]]]" = field(default_factory=dict)
+    _segments: dict[int, bytes | tuple[array[int], array[int]]] = field(default_factory=dict)
     _segment_numbers: list[int] = field(default_factory=list)  # of the segments, ascending
     # Keys by segment and slot, each before its first.
     _pending_removals: dict[int, dict[int, int]] = field(default_factory=dict)
@@ -214,7 +214,7 @@ class KeyIndex:
                 if low < high:
                     yield base + slots[low], high - low
 
-    def _open(self, number: int) -> "tuple[array[int], array[int]]":
+    def _open(self, number: int) -> tuple[array[int], array[int]]:
         segment = self._segments.get(number, b"")
         if isinstance(segment, bytes):
             if not segment:

@@ -69,7 +69,7 @@ def find_slot(keys: Sequence[int], slots: Sequence[int], key: int, slot_min: int
     return slots[at] if at < high else -1
 
 
-def add_records(keys: "array[int]", slots: "array[int]", new_keys: list[int], first_slot: int) -> None:
+def add_records(keys: array[int], slots: array[int], new_keys: list[int], first_slot: int) -> None:
     """The new keys get consecutive slots, which are behind all others of the segment."""
     for slot, key in enumerate(new_keys, first_slot):
         at = bisect_right(keys, key)
@@ -77,7 +77,7 @@ def add_records(keys: "array[int]", slots: "array[int]", new_keys: list[int], fi
         slots.insert(at, slot)
 
 
-def remove_records(keys: "array[int]", slots: "array[int]", records: dict[int, int]) -> None:
+def remove_records(keys: array[int], slots: array[int], records: dict[int, int]) -> None:
     """`records` are keys by slot, and the segment has each."""
     for slot, key in records.items():
         at = bisect_left(slots, slot, bisect_left(keys, key), bisect_right(keys, key))

@@ -90,7 +90,7 @@ class Queue(CountedByOwner):
 
     uid: int
     config: QueueConfig
-    kind: "Kind[Queue, Any]" = field(default_factory=EndedKind)
+    kind: Kind[Queue, Any] = field(default_factory=EndedKind)
     uses_blocks: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     books: Books = field(default_factory=Books)
@@ -807,7 +807,7 @@ class Queue(CountedByOwner):
             if not self.uses_blocks:
                 self.dirty_dead_letters |= {number: dead_letter}
 
-    def inherit_outbox(self, other: "Queue") -> None:
+    def inherit_outbox(self, other: Queue) -> None:
         """Begin with the outbox of another object of this queue, and go on with its numbers."""
         self.outbox, other.outbox = other.outbox, NO_OUTBOX
         self.stored_bytes = self.outbox.total_bytes

@@ -163,7 +163,7 @@ class EntryRefCounts(Mapping[int, int]):
             index: recent[index] for index in range(start, start + (1 << shift)) if index in recent
         }
 
-    def copy(self, after: int = 0) -> "EntryRefCounts":
+    def copy(self, after: int = 0) -> EntryRefCounts:
         """It copies whole pages, and looks at no packed entry. Those up to `after` may be left out."""
         other, first = EntryRefCounts(), 0 if self.is_counting else after >> PAGE_SHIFT
         other.recent.update(self.recent)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from typing import Generic, TypeVar
+from typing import TypeVar
 
 from node.broker.queues.state.queue import TIME_MAX
 
@@ -14,7 +14,7 @@ STALE_KEY_BYTES_MAX = 1 << 20
 K = TypeVar("K", int, tuple[int, str])
 
 
-class TimerHeap(Generic[K]):
+class TimerHeap[K: (int, tuple[int, str])]:
     """Invariant: if `due_of(key)` is not 0, the heap has that time with the key.
 
     All other items are stale. Replicas differ in those, so they never count as due.

@@ -46,6 +46,6 @@ EMPTY_DICT: Final[dict[Any, Any]] = _EmptyDict()
 EMPTY_LIST: Final[list[Any]] = _EmptyList()
 
 
-def as_fifo(items: MutableSequence[T]) -> MutableSequence[T]:
+def as_fifo[T](items: MutableSequence[T]) -> MutableSequence[T]:
     """Return the items in a form that is quick to take from at the front: a long list becomes a deque."""
     return deque(items) if len(items) > FIFO_LIST_LENGTH_MAX and isinstance(items, list) else items

@@ -145,7 +145,7 @@ class StreamFacts(NamedTuple):
         return _FACTS_LAYOUT.pack(start, end, *of_reader, *of_publisher, offset)
 
     @classmethod
-    def unpack(cls, packed: bytes) -> "StreamFacts":
+    def unpack(cls, packed: bytes) -> StreamFacts:
         start, end, is_stored, stored, has_publishing_id, publishing_id, offset = _FACTS_LAYOUT.unpack(packed)
         numbers = (stored if is_stored else None, publishing_id if has_publishing_id else None, offset)
         return cls(

@@ -166,7 +166,7 @@ def _read_object_batch(text: str, at: int, depth_max: int) -> tuple[list[Any], i
         return None
     try:
         objects = json.loads(f"[{match[0]}]", object_pairs_hook=make)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     comma = _skip_whitespace(text, match.end())
     if text[comma] != "," or (len(sizes) >= depth_max and is_deeper(objects, depth_max)):

@@ -60,7 +60,9 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
         return ByteStream(await anext(frames), frames, ROUND_STALLED_MS_MAX / 1000)
 
 
-def _parse_groups(kind: type[T], groups: list[list[int]], what: str) -> tuple[T, ...]:
+def _parse_groups[T: (BaseCut, ReceivedUpTo)](
+    kind: type[T], groups: list[list[int]], what: str
+) -> tuple[T, ...]:
     if any(len(numbers) != len(kind._fields) or max(numbers) >> 64 for numbers in groups):
         raise errors.bad_request(f"each of groups must be {what}")
     return tuple([kind(*numbers) for numbers in groups])

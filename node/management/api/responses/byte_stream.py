@@ -22,7 +22,7 @@ class ByteStream:
     """200 with a body of any length, which ends early only if the client reads nothing for `stalled_s_max`."""
 
     first: bytes
-    rest: AsyncGenerator[bytes, None]
+    rest: AsyncGenerator[bytes]
     stalled_s_max: float
 
 
@@ -40,7 +40,7 @@ async def write_stream(request: web.Request, stream: ByteStream) -> web.StreamRe
                 chunk = await anext(rest, None)
             async with asyncio.timeout(stream.stalled_s_max):
                 await response.write_eof()
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             if request.transport is not None:
                 request.transport.abort()
     return response

@@ -9,7 +9,7 @@ import re
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from node.broker.metadata.accounts.permissions import automaton_of
 from node.errors import PreconditionFailed
@@ -39,7 +39,7 @@ def _vhost_and_name(row: Any) -> tuple[str, str]:
     return row.get("vhost", ""), row.get("name", "")
 
 
-class Listing(Generic[Row]):
+class Listing[Row]:
     """A list result.
 
     Args:

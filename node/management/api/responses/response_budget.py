@@ -34,14 +34,14 @@ class ResponseBudget:
         self.list_turns: WeakValueDictionary[Tenant, asyncio.Semaphore] = WeakValueDictionary()
 
     @contextmanager
-    def claim(self, user: str, *, is_repeatable: bool) -> Iterator["Claim"]:
+    def claim(self, user: str, *, is_repeatable: bool) -> Iterator[Claim]:
         claim = Claim(self, Tenant("", user), is_repeatable=is_repeatable)
         try:
             yield claim
         finally:
             self.count(claim, 0)
 
-    def has_room(self, claim: "Claim", size_bytes: int) -> bool:
+    def has_room(self, claim: Claim, size_bytes: int) -> bool:
         budget = self._budget
         budget.bytes_max, more_bytes = self._view.options.budget_bytes_max, size_bytes - budget.held_by(claim)
         return (
@@ -51,7 +51,7 @@ class ResponseBudget:
             or COPIES * (budget.size_bytes + more_bytes) <= self._view.free_memory_bytes()
         )
 
-    def count(self, claim: "Claim", size_bytes: int) -> None:
+    def count(self, claim: Claim, size_bytes: int) -> None:
         if size_bytes < self._budget.held_by(claim):
             self.freed.set()
         self._budget.set(claim, claim.user, size_bytes if size_bytes > SMALL_BYTES_MAX else 0)

@@ -23,7 +23,7 @@ SAMPLES_PER_PIVOT: Final = 16
 Row = TypeVar("Row")
 
 
-async def sorted_cooperatively(
+async def sorted_cooperatively[Row](
     rows: list[Row], key: Callable[[Row], Any], window: slice = slice(None)
 ) -> list[Row]:
     """Equals `sorted(rows, key=key)[window]`, for a window without a step. Rows outside it cost little."""
@@ -59,7 +59,7 @@ async def sorted_cooperatively(
     return result
 
 
-async def _smallest(rows: list[Row], key: Callable[[Row], Any], count: int, at_once: int) -> list[Row]:
+async def _smallest[Row](rows: list[Row], key: Callable[[Row], Any], count: int, at_once: int) -> list[Row]:
     """A row that is behind the best so far costs one comparison, and no memory."""
     best: list[tuple[Any, int]] = []
     for start in range(0, len(rows), ROWS_PER_RUN):

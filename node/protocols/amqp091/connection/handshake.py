@@ -6,7 +6,7 @@ Pure steps without state; `connection` keeps the state and calls them in turn.
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from node import RABBITMQ_VERSION
 from node.errors import AmqpError, AmqpSyntaxError, CommandInvalid, NotAllowed
@@ -217,6 +217,6 @@ def _invalid_response(response: bytes) -> AmqpSyntaxError:
     return AmqpSyntaxError(f"response {format_erlang_binary(response)} invalid")
 
 
-Mechanism: TypeAlias = Callable[[bytes], tuple[str, str]]
+type Mechanism = Callable[[bytes], tuple[str, str]]
 MECHANISMS: Final[dict[str, Mechanism]] = {"PLAIN": _parse_sasl_plain, "AMQPLAIN": _parse_amqplain}
 """How the response of a mechanism with a password is read. To add one, add it to `AmqpOptions.mechanisms`, too."""

@@ -49,8 +49,8 @@ class AmqpChannel(ClientChannel):
         connection: Connection,
         wire: AmqpHandle,
         *,
-        start: Callable[["AmqpChannel", Method], None],
-        begin: Callable[["AmqpChannel"], None],
+        start: Callable[[AmqpChannel, Method], None],
+        begin: Callable[[AmqpChannel], None],
         on_end: Callable[[ClientChannel], None],
     ) -> None:
         super().__init__(session, wire, start, on_end)
@@ -63,14 +63,14 @@ class AmqpChannel(ClientChannel):
 
     # Its number
 
-    def open(self, before: "AmqpChannel | None") -> None:
+    def open(self, before: AmqpChannel | None) -> None:
         """Send channel.open-ok, after `before`, an older channel with the same number, has ended."""
         if before is None or not before.try_set_successor(self):
             self.send(ChannelOpenOk())
         else:
             self.run(self._open_later())
 
-    def try_set_successor(self, successor: "AmqpChannel") -> bool:
+    def try_set_successor(self, successor: AmqpChannel) -> bool:
         """Let `successor` begin when this channel ends. False: this channel has ended, so `successor` may begin now."""
         if self.is_silenced:
             return False

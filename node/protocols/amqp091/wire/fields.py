@@ -11,21 +11,21 @@ import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from inspect import get_annotations
-from typing import ClassVar, Final, TypeAlias, TypeVar, dataclass_transform
+from typing import ClassVar, Final, TypeVar, dataclass_transform
 
 from node.errors import AmqpError, CommandInvalid
 from node.message import codec, field_types
 from node.message.field_types import Reader
 from node.protocols.amqp091.wire.scan_items import FRAME_END
 
-Octet: TypeAlias = int
-Short: TypeAlias = int
-Long: TypeAlias = int
-Longlong: TypeAlias = int
-Bit: TypeAlias = bool
-Shortstr: TypeAlias = str
-Longstr: TypeAlias = bytes
-Table: TypeAlias = field_types.Table
+type Octet = int
+type Short = int
+type Long = int
+type Longlong = int
+type Bit = bool
+type Shortstr = str
+type Longstr = bytes
+type Table = field_types.Table
 
 FIELD_TYPES: Final = ("Octet", "Short", "Long", "Longlong", "Bit", "Shortstr", "Longstr", "Table")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from node.message.published_run import SPECIAL_FLAG, PublishedRun
 
@@ -20,7 +20,7 @@ ERROR: Final = 6
 PUBLISH_FLAGS: Final = 3
 """The flags that a client may set in basic.publish: mandatory, immediate."""
 
-Item: TypeAlias = (
+type Item = (
     # METHOD, channel, class << 16 | method, arguments
     tuple[Literal[0], int, int, bytes]
     # PUBLISH, channel, runs

@@ -46,7 +46,7 @@ class CoordinatorLink(IncomingLink):
     def _post(self, _txn_id: bytes, _delivery_id: int, _message: bytes, /, *, is_settled: bool) -> None:  # noqa: ARG002 - an override
         raise Amqp10Error(Condition.ILLEGAL_STATE, "declare and discharge cannot be part of a transaction")
 
-    def _receive_control(self, seq: int, body: Declare | Discharge) -> "TxnControl[CoordinatorLink]":
+    def _receive_control(self, seq: int, body: Declare | Discharge) -> TxnControl[CoordinatorLink]:
         if isinstance(body, Declare):
             return TxnControl(self, seq, TxnAction.DECLARE, self._declare(body))
         txn = self.transactions.get(body.txn_id)

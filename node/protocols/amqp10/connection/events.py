@@ -6,7 +6,7 @@ a `CreditChange`, `ChannelClosing` and `ChannelClosed`. The core handles session
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from node.connection.lifecycle import EventsOf, Login
 from node.errors import AmqpError
@@ -31,14 +31,14 @@ class MemoryGrew:
 
 
 @dataclass(slots=True)
-class Attached(Generic[L]):
+class Attached[L]:
     """Answer with the link's `accept` or `fail`. Its other events may come before that, except `Transfers`."""
 
     link: L
 
 
 @dataclass(slots=True)
-class Transfers(Generic[L]):
+class Transfers[L]:
     """Whole encoded messages, with confirm numbers from `first_seq` on. 0: the client has settled them."""
 
     link: L
@@ -48,7 +48,7 @@ class Transfers(Generic[L]):
 
 
 @dataclass(slots=True)
-class TransactionalOutcomes(Generic[L]):
+class TransactionalOutcomes[L]:
     """A transaction has outcomes for deliveries of a link. `settle` is None as long as they are provisional."""
 
     link: L
@@ -64,7 +64,7 @@ class TxnAction(Enum):
 
 
 @dataclass(slots=True)
-class TxnControl(Generic[L]):
+class TxnControl[L]:
     """A message to a coordinator. Answer with the link's `settle` for `seq`. It has `txn`, or else `error`."""
 
     link: L

@@ -75,7 +75,7 @@ class Link(ABC):
         "windows",
     )  # fmt: skip
 
-    def __init__(self, windows: Windows, attach: Attach, on_end: "Callable[[Link], None]") -> None:
+    def __init__(self, windows: Windows, attach: Attach, on_end: Callable[[Link], None]) -> None:
         self.windows = windows
         self.attach = attach
         self.handle = attach.handle

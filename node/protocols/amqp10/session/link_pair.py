@@ -28,7 +28,7 @@ _WAITING_REPLY_CHARGE: Final = Charge("reply", AlarmPolicy.OPTIONAL, 2 * EVENT_B
 class _ManagementRequest(NamedTuple):
     message: bytes
     seq: int
-    replies: "ReplyLink | None"
+    replies: ReplyLink | None
 
 
 class _PairedLink(LinkChannel):

@@ -249,7 +249,7 @@ class Terminus:
         return self._owned_queue
 
 
-def _as_dynamic(end: TerminusT, address: str | None) -> TerminusT:
+def _as_dynamic[TerminusT: (Source, Target)](end: TerminusT, address: str | None) -> TerminusT:
     """Whatever lifetime the client has asked for, the answer tells the one that the node has."""
     return replace(
         end,

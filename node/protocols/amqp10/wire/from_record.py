@@ -102,7 +102,7 @@ def _original_sections(stored: StoredRecord, find_sections: SectionFinder) -> tu
         message = layout.restore_body(tagged[5:], stored.body)
         sections = find_sections(message)
         user = user_of(encoded.fields(layout.value_of(message, sections, layout.PROPERTIES), 2)[1])
-    except (ValueError, DecodeError):
+    except ValueError, DecodeError:
         return None
     if layout.end_of(sections) != len(message) or user != (_bytes(stored.properties.user_id) or b""):
         return None
@@ -140,7 +140,7 @@ def _encode_deaths(tagged: bytes) -> bytes | None:
     tables: Any = Reader(tagged, text_errors="surrogateescape").value()
     try:
         return encoded.array_of(b"\xd1", [_encode_death(table)[1:] for table in tables]) if tables else None
-    except (TypeError, LookupError, AttributeError, ValueError, OverflowError):
+    except TypeError, LookupError, AttributeError, ValueError, OverflowError:
         return None
 
 

@@ -5,7 +5,7 @@ the content of its data sections, or else all from its first amqp-value or amqp-
 """
 
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.protocols.amqp10.wire import encoded
 from node.protocols.amqp10.wire.encoded import BINARY_CODES, LIST_CODES, MAP_CODES, NULL, WIDTHS
@@ -16,9 +16,9 @@ DATA, SEQUENCE, VALUE, FOOTER = range(0x75, 0x79)
 SECTIONS_MAX: Final = 4096
 """Of one message. Each costs about as much as a small message."""
 
-Sections: TypeAlias = list[tuple[int, int, int, int]]
+type Sections = list[tuple[int, int, int, int]]
 """Of each section: its descriptor, and the offsets of its start, its value and its end."""
-SectionFinder: TypeAlias = Callable[[bytes], Sections]
+type SectionFinder = Callable[[bytes], Sections]
 """`find_sections`, or its compiled twin. Only it reads a whole body, so the compiled codec passes its own along when
 it hands a message to the reference."""
 

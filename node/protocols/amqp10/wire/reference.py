@@ -6,7 +6,7 @@ has state, and none raises on a client's bytes. Tests compare this module with t
 
 import struct
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.errors import SoftError
 from node.limits import RUN_BYTES_MAX_DEFAULT
@@ -22,7 +22,7 @@ from node.protocols.amqp10.wire.to_record import to_record
 
 __all__ = ["find_sections", "frame_fault", "message_frames", "scan", "to_runs", "transfer_frames"]
 
-Destination: TypeAlias = bytes | Callable[[str | None, str | None, int | None], bytes]
+type Destination = bytes | Callable[[str | None, str | None, int | None], bytes]
 """The arguments of a run, or a function that finds them by `to`, `subject` and `jms_kind`, or raises why not."""
 
 _FRAME_HEAD: Final = struct.Struct(">IBBH")  # size, offset of the body in words, type, channel

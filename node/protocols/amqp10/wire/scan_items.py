@@ -1,13 +1,13 @@
 """The items that `scan` returns: a tuple for each burst of transfers, range of acks, or other frame."""
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 FRAME: Final = 0
 TRANSFERS: Final = 1
 ACCEPTED: Final = 2
 ERROR: Final = 3
 
-Item: TypeAlias = (
+type Item = (
     # FRAME, channel, the performative with its payload; empty for a heartbeat
     tuple[Literal[0], int, bytes]
     # TRANSFERS, channel, handle, first delivery id, settled, the payload of each frame. The ids follow each other

@@ -1,7 +1,7 @@
 """What a `Connection` tells its session. Each event is valid by the rules of the client's version."""
 
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from node.connection.lifecycle import EventsOf
 from node.protocols.mqtt.message import Header
@@ -82,5 +82,5 @@ class Closed(NamedTuple):
     text: str
 
 
-Event: TypeAlias = Connect | Publish | Acks | Subscribe | Unsubscribe | Disconnect | Closed
-Events: TypeAlias = EventsOf[Event]
+type Event = Connect | Publish | Acks | Subscribe | Unsubscribe | Disconnect | Closed
+type Events = EventsOf[Event]

@@ -4,7 +4,7 @@ A PUBLISH whose topic and properties have the bytes of the one before it joins i
 """
 
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.limits import MQTT_TOPIC_ALIASES_MAX
 from node.protocols.mqtt.connection.events import Acks, Events, Publish
@@ -32,7 +32,7 @@ ACK_TYPES: Final = {
 LAYOUT_HEAD_BYTES_MAX: Final = 256
 """A PUBLISH with more before its payload gets no layout, because each connection may keep one."""
 
-PublishLayout: TypeAlias = tuple[int, bytes, int, int, bytes, int]
+type PublishLayout = tuple[int, bytes, int, int, bytes, int]
 """Recognizes a PUBLISH without decoding it: its size, its bytes up to the end of its topic, the offsets of its packet
 id and of its properties, these properties, and the offset of its payload."""
 

@@ -6,7 +6,7 @@ from typing import TypeVar
 Item = TypeVar("Item")
 
 
-def pages(
+def pages[Item](
     items: Iterable[Item], size_of: Callable[[Item], int], count_max: int, size_max: int
 ) -> Iterator[list[Item]]:
     """Each page but the last has `count_max` items, or its last item reaches `size_max`. None is empty."""

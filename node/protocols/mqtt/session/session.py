@@ -74,10 +74,10 @@ class Requests(Sequencer[Request]):
     """
 
     __slots__ = ("_open_batch", "batch_count")
-    session: "MqttSession"
+    session: MqttSession
     has_deadlines = False
 
-    def __init__(self, session: "MqttSession") -> None:
+    def __init__(self, session: MqttSession) -> None:
         super().__init__(session)
         self.batch_count = 0
         self._open_batch: Batch | None = None  # it waits, and only acknowledgements wait behind it

@@ -6,7 +6,7 @@ Messages go to many subscribers in a row. So they are encoded once for each vari
 import struct
 from collections.abc import Sequence
 from itertools import repeat
-from typing import Final, TypeAlias
+from typing import Final
 
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import encode_varint
@@ -15,9 +15,9 @@ from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, SUBSCRIPTION_ID,
 CACHED_VARIANTS_MAX: Final = 16
 """Of the same messages, that are kept for the next subscriber."""
 
-Variant: TypeAlias = tuple[int, int, bool, bool, tuple[int, ...], int]
+type Variant = tuple[int, int, bool, bool, tuple[int, ...], int]
 """What differs between subscribers: version, QoS, retain, DUP, subscription identifiers, and the expiry or -1."""
-Template: TypeAlias = tuple[list[bytes], int, int]
+type Template = tuple[list[bytes], int, int]
 """Packets as the pieces around their packet ids, their size in bytes, and the size of the largest."""
 
 _EXPIRY, _SUBSCRIPTION_ID, _ALIAS = (

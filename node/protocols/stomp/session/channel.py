@@ -70,7 +70,7 @@ class StompChannel(ClientChannel):
         subscriptions: Subscriptions,
         *,
         prefetch: int,
-        start: Callable[["StompChannel", FrameAction], None],
+        start: Callable[[StompChannel, FrameAction], None],
         leave: Callable[[], None],
         on_end: Callable[[ClientChannel], None],
     ) -> None:

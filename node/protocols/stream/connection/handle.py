@@ -2,7 +2,7 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from node.connection.lifecycle import Chunks, EventsOf
 from node.errors import AmqpError
@@ -14,7 +14,7 @@ EventT = TypeVar("EventT")
 
 
 @dataclass(slots=True, eq=False, repr=False)
-class SharedConnectionState(Generic[EventT]):
+class SharedConnectionState[EventT]:
     """The part of a connection that its handles use.
 
     Attributes:
@@ -29,9 +29,9 @@ class SharedConnectionState(Generic[EventT]):
 
     chunks: Chunks
     frame_max: int
-    handles: dict["Handle", None] = field(default_factory=dict)
+    handles: dict[Handle, None] = field(default_factory=dict)
     events: EventsOf[EventT | ChannelEvent] = field(default_factory=list)
-    gathered: dict["Handle", None] = field(default_factory=dict)
+    gathered: dict[Handle, None] = field(default_factory=dict)
     deliver_version: int = 1
     held_bytes: int = 0
     consumer_update_count: int = 0

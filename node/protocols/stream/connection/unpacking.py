@@ -27,7 +27,7 @@ RECORDS_BYTES_MAX: Final = 2 * STREAM_SUB_ENTRY_BYTES_MAX
 RECORD_OVERHEAD_BYTES: Final = 128
 """Beside the name of its stream and its filter value, a record and its id are at most so much larger than a message."""
 
-Steps = Generator[tuple[int, int], None, None]
+Steps = Generator[tuple[int, int]]
 """It yields at the end of a step, with the memory that it waits for, and that which it has for a batch under way."""
 
 
@@ -73,7 +73,7 @@ class Unpacker:
         burst.emit()
 
     def _records_of(
-        self, entry: Entry, burst: "_Burst", needed_bytes: int
+        self, entry: Entry, burst: _Burst, needed_bytes: int
     ) -> Generator[tuple[int, int], None, bytes]:
         batch, target = decompress_batch(entry), burst.publisher.target
         pieces: list[bytes] = []

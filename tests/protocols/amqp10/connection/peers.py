@@ -27,7 +27,7 @@ class Peers:
         self.events: list[Any] = []
         self.unanswered: set[type] = set()
 
-    def connected(self, **fields: Any) -> "Peers":
+    def connected(self, **fields: Any) -> Peers:
         self.client.connect(**fields)
         self.talk()
         return self

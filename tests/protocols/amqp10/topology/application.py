@@ -21,7 +21,7 @@ class Application:
         self.requests = self.sender("/management", name="pair")
         self.replies = self.receiver("/management", name="pair")
 
-    def restricted(self, configure: str = "", write: str = "", read: str = "") -> "Application":
+    def restricted(self, configure: str = "", write: str = "", read: str = "") -> Application:
         """Another connection, of a user with these permissions."""
         self.broker.submit_elsewhere(0, changes.add_user(0, "u", b"", b""))
         self.broker.submit_elsewhere(0, changes.set_permissions(0, "u", "/", configure, write, read))

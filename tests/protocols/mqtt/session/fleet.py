@@ -17,7 +17,7 @@ KEPT = {"session_expiry": 600}
 
 
 class Device:
-    def __init__(self, fleet: "Fleet", node: int, version: int) -> None:
+    def __init__(self, fleet: Fleet, node: int, version: int) -> None:
         self._fleet = fleet
         self.version = version
         self.socket = SimMqttClient(fleet.cluster, node, version=version)

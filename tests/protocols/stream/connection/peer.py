@@ -26,7 +26,7 @@ class Peer:
     def codes(self) -> list[tuple[int, int | None]]:
         return [(frame.key, frame.code) for frame in self.take()]
 
-    def open(self, frame_max: int = frames.FRAME_MAX, heartbeat_s: int = 0) -> "Peer":
+    def open(self, frame_max: int = frames.FRAME_MAX, heartbeat_s: int = 0) -> Peer:
         self.send(frames.login_frames(frame_max=frame_max, heartbeat_s=heartbeat_s))
         self.core.user = "guest"
         self.core.accept_login()

@@ -46,7 +46,7 @@ Send = Callable[[list[FoundMessage]], Awaitable[int | MessagesSent]]
 """Takes messages from the source for a target, and returns those that it still had. Release 1.2 only counts them."""
 
 
-def split_loads(body: S) -> tuple[S, dict[int, Load]]:
+def split_loads[S: Selection](body: S) -> tuple[S, dict[int, Load]]:
     """The selection with its own cursor, and by uid what earlier pages have left before each target. Raises 400."""
     if not body.cursor:
         return body, {}

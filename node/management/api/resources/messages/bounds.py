@@ -47,7 +47,7 @@ class Bound(NamedTuple):
         return ".".join(map(str, (self.began_ms, self.end.generation, self.end.log_index, *place)))
 
     @classmethod
-    def parse(cls, text: str, name: str) -> "Bound":
+    def parse(cls, text: str, name: str) -> Bound:
         """Read what `str` wrote into the parameter `name`. Raises 400."""
         numbers = [
             int(part) if is_number(part, NUMBER_DIGITS_MAX) else UINT64_LIMIT for part in text.split(".")
@@ -60,12 +60,12 @@ class Bound(NamedTuple):
         return cls(numbers[0], end, Provenance._make(numbers[3:]) if numbers[3:] else end)
 
     @classmethod
-    async def present(cls, stats: ClusterStats, record: QueueRecord, *, is_retained: bool) -> "Bound":
+    async def present(cls, stats: ClusterStats, record: QueueRecord, *, is_retained: bool) -> Bound:
         ((generation, index, offset),) = await stats.query_shard(QueueEnd([record.group], record.uid))
         end = Provenance(0, offset, 0, 0) if is_retained else Provenance(generation, index, 0, 0)
         return cls(stats.local.view.log_time(record.group), end, end)
 
-    async def in_generation(self, stats: ClusterStats, record: QueueRecord, generation: int) -> "Bound":
+    async def in_generation(self, stats: ClusterStats, record: QueueRecord, generation: int) -> Bound:
         """The same bound after the queue has moved."""
         if self.place.generation == generation:
             return self

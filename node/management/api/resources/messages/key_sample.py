@@ -113,7 +113,7 @@ async def answer_sample(view: NodeView, query: SampleKeys) -> AsyncIterator[list
     for index in chance.sample(list(by_entry), len(by_entry)):
         try:
             data = (await view.read_entry(group, index)).data
-        except (KeyError, LostEntry, RepairPending):
+        except KeyError, LostEntry, RepairPending:
             continue  # its messages have just left, or cannot be read
         for command_offset, record in by_entry[index]:
             tally.add(find(data, command_offset, record, 1))

@@ -196,7 +196,7 @@ class _Translator:
         """Empty: its messages have left the queue, or it is damaged."""
         try:
             return (await self._view.read_entry(self._group, index)).data
-        except (RepairPending, LostEntry):
+        except RepairPending, LostEntry:
             self._damaged_indexes.append(index)
         except KeyError:
             pass

@@ -103,7 +103,7 @@ class Batches:
                 return self._entry_at(index)
             except ReadPending:
                 await self._await_disk_read()
-            except (RepairPending, LostEntry, KeyError):
+            except RepairPending, LostEntry, KeyError:
                 break
         return None
 

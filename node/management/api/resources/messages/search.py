@@ -147,7 +147,7 @@ class Cursor(NamedTuple):
         return text + BY_PLACE_SUFFIX if self.is_by_place else text
 
     @classmethod
-    def parse(cls, text: str) -> "Cursor":
+    def parse(cls, text: str) -> Cursor:
         """Read what `str` wrote. Raises 400."""
         parts = text.removesuffix(BY_PLACE_SUFFIX).split(".")
         numbers = [int(part) for part in parts if is_number(part, NUMBER_DIGITS_MAX)]
@@ -211,7 +211,7 @@ class Filters:
     except_due_ms: int = 0
 
     @classmethod
-    def of(cls, params: SearchParams) -> "Filters":
+    def of(cls, params: SearchParams) -> Filters:
         """Raises 400."""
         parts = [each.partition("=") for each in params.header]
         headers = [(name, value if equals else None) for name, equals, value in parts]
@@ -614,7 +614,7 @@ class Search:
             entry = self._view.entry(self._group, run.position[3])
         except ReadPending:
             raise
-        except (RepairPending, LostEntry):
+        except RepairPending, LostEntry:
             self._count_unreadable(run)
             return None
         except KeyError:

@@ -28,7 +28,7 @@ class Watch(Resource, path="watch"):
         """
         try:
             paths = json.loads(request.params(WatchParams).ask)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             paths = None
         is_list = isinstance(paths, list) and all(isinstance(each, str) for each in paths)
         if not is_list or len(paths) > PATHS_MAX:

@@ -18,7 +18,7 @@ from node.system.cooperative import yield_to_loop
 PAGE_CHARACTERS_MAX: Final = 1 << 20
 """Of the texts in a page. The last item may exceed it."""
 
-Rows = AsyncGenerator[tuple[str, Row], None]
+Rows = AsyncGenerator[tuple[str, Row]]
 """The rows that the caller may see, each with the cursor that resumes after it."""
 
 

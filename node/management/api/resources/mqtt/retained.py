@@ -102,7 +102,7 @@ class RetainedTopics(Resource, path="mqtt/topics/{vhost}"):
         return await page_of(_child_level_rows(topics, params.prefix, params.cursor), params)
 
 
-async def topic_access_of(request: ApiRequest, action: str) -> "TopicAccess":
+async def topic_access_of(request: ApiRequest, action: str) -> TopicAccess:
     """Raises 401 or 404."""
     await request.require_access(action, "exchange", EXCHANGE)
     return TopicAccess(request, action)

@@ -128,7 +128,7 @@ async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
     return await read_page(request, shard, command)
 
 
-async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo], None]:
+async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo]]:
     """The sessions that the caller may see, merged from all home shards in the order of their client ids."""
     uid = request.metadata.vhosts.uid_of(vhost)
     # How far each shard that has more was read.

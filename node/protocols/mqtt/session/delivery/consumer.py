@@ -45,7 +45,7 @@ class QueueConsumer(ClientConsumer, ABC):
         outbound: Outbound,
         queue: QueueRecord,
         window: int,
-        on_cancel: "Callable[[QueueConsumer], None]",
+        on_cancel: Callable[[QueueConsumer], None],
     ) -> None:
         self.session = session = outbound.session
         consumers = session.context.consumers
@@ -98,7 +98,7 @@ class QueueConsumer(ClientConsumer, ABC):
     # As its writer
 
     @property
-    def limit(self) -> "QueueConsumer":
+    def limit(self) -> QueueConsumer:
         return self
 
     @property

@@ -341,7 +341,7 @@ class FanOut:
 
 def _merge_subscribers(
     matched: Matches, sender: Sender | None
-) -> "Mapping[Subscriber, Subscription | Options]":
+) -> Mapping[Subscriber, Subscription | Options]:
     subscribers: dict[Subscriber, Subscription | Options] = {}
     own = sender and sender.subscriber
     for each in matched:

@@ -19,7 +19,7 @@ class Options(NamedTuple):
     identifier: int | tuple[int, ...] = 0
 
 
-def merged(one: "Subscription | Options", other: Subscription) -> Options:
+def merged(one: Subscription | Options, other: Subscription) -> Options:
     """Overlapping filters get one copy, with their highest QoS and all their identifiers (MQTT 5, 3.3.4).
 
     An identifier that several have comes once: libmosquitto refuses a packet with two.

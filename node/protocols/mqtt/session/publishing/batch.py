@@ -35,12 +35,12 @@ class Run:
     is_repeated: bool = False
     reason: Reason | None = None
 
-    def part(self, start: int, end: int) -> "Run":
+    def part(self, start: int, end: int) -> Run:
         payloads = self.payloads[start:end]
         size_bytes = size_of(self.header, payloads)
         return replace(self, payloads=payloads, packet_ids=self.packet_ids[start:end], size_bytes=size_bytes)
 
-    def take_first(self, count: int) -> "Run":
+    def take_first(self, count: int) -> Run:
         """Split off so many messages."""
         first = self.part(0, count)
         self.payloads, self.packet_ids = self.payloads[count:], self.packet_ids[count:]
@@ -85,7 +85,7 @@ class Batch:
     def repeats_topic(self) -> bool:
         return len({run.header.topic for run in self.runs}) < sum([len(run.payloads) for run in self.runs])
 
-    def extend(self, other: "Batch") -> None:
+    def extend(self, other: Batch) -> None:
         self.runs += other.runs
         self.count += other.count
         self.size_bytes += other.size_bytes
