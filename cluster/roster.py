@@ -9,7 +9,7 @@ import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from enum import StrEnum
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 NODE_ID_MAX = 0xFFFF
 """Batches name their origin in 16 bits."""
@@ -20,8 +20,6 @@ REVISION_MAX = (1 << 63) - 1
 
 PROCESS_SEPARATOR = "+"
 """The members `n1`, `n1+2` and `n1+3` are the processes of the node `n1`. No name in the settings has this sign."""
-
-T = TypeVar("T")
 
 
 def member_name(node_name: str, process: int) -> str:

@@ -12,7 +12,6 @@ import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from integration.harness import HOST, Cluster, temporary_directory
 from node.message.properties import BasicProperties
@@ -27,7 +26,6 @@ BATCH = 100
 WAIT_S_MAX = 60.0
 RECONNECT_S = 0.1
 
-E = TypeVar("E")
 Message = tuple[int, int]
 """A key, and the number of the message within it, from 1."""
 
@@ -85,7 +83,7 @@ class Connection(asyncio.Protocol):
             raise ConnectionResetError
         self.transport.write(self.amqp.data_to_send())
 
-    async def expect(self, kind: type[E]) -> E:
+    async def expect[E](self, kind: type[E]) -> E:
         while True:
             self.flush()
             if isinstance(event := await self._events.get(), kind):

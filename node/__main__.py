@@ -28,8 +28,7 @@ def _load_command() -> Callable[[], int]:
         from node.cli.rabbitmq_tools.main import main as run_tool  # noqa: PLC0415 - with a parser of their own
 
         return partial(run_tool, sys.argv[1], sys.argv[2:])
-    is_node = sys.argv[1:2] == ["serve"]
-    if is_node and platform_error() is None:
+    if sys.argv[1:2] == ["serve"] and platform_error() is None:
         from node.system.signals import disarm_signals  # noqa: PLC0415 - it names signals of Linux
 
         disarm_signals()
@@ -37,13 +36,7 @@ def _load_command() -> Callable[[], int]:
     from node.cli.commands.registry import load_commands  # noqa: PLC0415 - only after the check
     from node.cli.main import main as run  # noqa: PLC0415
 
-    if is_node:
-        from node.system.generated_code import cached_code  # noqa: PLC0415 - other commands define few classes
-
-        with cached_code():
-            load_commands(sys.argv[1:])
-    else:
-        load_commands(sys.argv[1:])
+    load_commands(sys.argv[1:])
     gc.freeze()
     gc.enable()
     return run

@@ -8,7 +8,7 @@ go from the sessions to the host's command pipelines, and the effects of applied
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
@@ -29,7 +29,6 @@ from node.broker.queues.observer import Observations
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.local_reading import LocalSlices
 from node.broker.queues.transient import TransientQueueMachine, decode_rejection
-from node.broker.version import Capability
 from node.control.alarms import propagate_alarms
 from node.control.arrival_times import ArrivalTimes
 from node.control.exit_counts import ExitCounts
@@ -47,8 +46,6 @@ from node.session.delivery.block_indexes import BlockIndexes
 from node.session.delivery.consumer_ids import first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
-
-S = TypeVar("S", bound=Service)
 
 
 class _Query(NamedTuple):
@@ -155,7 +152,7 @@ class NodeCore:
         )
         self.standby_reports = StandbyReports(frontend.context)
 
-    def service(self, kind: type[S]) -> S:
+    def service[S: Service](self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))
 
     def _on_group_handle(self, handle: Handle) -> None:
@@ -243,9 +240,7 @@ class NodeCore:
         """Request the state of a queue. A shard's local replica answers after a read barrier, without a log entry."""
         self._submit_shared_runs()
         command = commands.probe(request_id, uid)
-        if group in self.shards or (
-            group in self.relayed and not self.has_version(group, Capability.GATEWAYS)
-        ):
+        if group in self.shards:
             self._queue_queries[request_id] = _Query(group, lambda shard: shard.state(uid), command)
             self.host.handles[group].barrier(request_id)
         else:
@@ -301,11 +296,9 @@ class NodeCore:
         self.host.handles[METADATA_GROUP].barrier(request_id)
 
     def lease_proves(self, uid: int = 0) -> bool:
-        """Older releases answer a change without regard to leases."""
         pipeline = self.host.groups[METADATA_GROUP].pipeline
         return (
             self.lease.is_valid
-            and self.metadata.version >= Capability.LEASES
             and pipeline.applied == pipeline.submitted
             and (not uid or self.host.invalidations.is_settled(self._metadata_index_of(uid)))
         )

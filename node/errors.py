@@ -4,8 +4,6 @@ A soft error closes the channel, and a hard error closes the connection. The cla
 instance has the text for the client, and the method that failed.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar, NamedTuple, Self
 
 REPLY_TEXT_BYTES_MAX = 255

@@ -10,9 +10,7 @@ from enum import StrEnum, auto
 from gc import get_referents
 from itertools import repeat
 from sys import getsizeof
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 NUMBER_BYTES: Final = 32
 STRING_OVERHEAD_BYTES: Final = 56
@@ -149,7 +147,7 @@ class Sizes:
             self._small |= new
         return len(ids) - len(new)
 
-    def count_each(self, items: Iterable[T], count: Callable[[T, Sizes], None]) -> None:
+    def count_each[T](self, items: Iterable[T], count: Callable[[T, Sizes], None]) -> None:
         """Count the items of a large table, later and in steps. They may have left the table by then."""
         self.to_count.append(map(count, list(items), repeat(self)))
 

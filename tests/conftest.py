@@ -14,7 +14,6 @@ from node.cli import main
 from node.errors import InternalError
 from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
-from node.system.tls_client import without_system_cas
 from tests.leftovers import freeze_heap
 from tests.own_contexts import hide_own_contexts
 from tests.sweeps import IS_WHOLE, examples, mark_repeats
@@ -113,10 +112,9 @@ def pytest_runtest_logfinish() -> None:
 
 
 @pytest.fixture
-def no_system_cas() -> Iterator[None]:
+def no_system_cas(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each new TLS context would read them all, and no server of a test has its certificate from one."""
-    with without_system_cas():
-        yield
+    monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
 
 
 @pytest.fixture(scope="module")

@@ -3,11 +3,8 @@
 import os
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from typing import TypeVar
 
 import pytest
-
-T = TypeVar("T")
 
 IS_WHOLE = bool(os.environ.get("TEST_SWEEPS"))
 

@@ -5,8 +5,6 @@ body. `warm`: one buffer again and again, from the caches: what the codec itself
 buffers that no cache holds: with what reading them costs on top. Best of several rounds, a message.
 """
 
-from __future__ import annotations
-
 import argparse
 import struct
 import time

@@ -8,7 +8,6 @@ only keep the entries up to the cut, which costs at most the disk space that the
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import islice
-from typing import TypeVar
 
 from cluster.backup.stream import (
     BackupFailed,
@@ -37,8 +36,6 @@ STEP_INDEXES_MAX = 16_384
 """Listed or counted in one step."""
 REPAIR_WAIT_MS_MAX = 30_000
 """How long a backup waits for another node's copy of a damaged entry."""
-
-AnyRow = TypeVar("AnyRow", bound=Row)
 
 
 class Pause(Enum):

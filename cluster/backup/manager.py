@@ -16,7 +16,6 @@ from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
 from cluster.membership.peer import Peer
 from cluster.repair.entry_repair import EntryRepair
-from cluster.replication import version
 from cluster.replication.envelope import BackupReply, BackupRequest, Freeze, Health
 from cluster.replication.group import Group, Handle
 from cluster.replication.messenger import Messenger
@@ -118,8 +117,6 @@ class BackupManager:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
         if any(backup.request is None for backup in self.running):
             raise BackupBusy("this node is serving another backup: wait for its end, or use another node")
-        if self._groups[METADATA_GROUP].version < version.BACKUPS:
-            raise BackupFailed("a backup needs all nodes to have run the newest release: finish the upgrade")
         generation, now_ms = self._roster().generation, self._clock.now_ms
         return self._start(Backup(cluster_id, cluster_name, base, generation, now_ms, on_progress))
 
@@ -135,8 +132,6 @@ class BackupManager:
         slots = set(range(1, ROUNDS_MAX + 1)) - {backup.slot for backup in self.running}
         if not slots:
             raise BackupBusy(f"this node is serving {ROUNDS_MAX} standbys: use another node")
-        if self._groups[METADATA_GROUP].version < version.STANDBYS:
-            raise BackupFailed("a standby needs all nodes to have run the newest release: finish the upgrade")
         roster = self._roster()
         backup = Backup(cluster_id, cluster_name, None, roster.generation, self._clock.now_ms, on_progress)
         fits = request.lineage == backup.lineage and len(request.groups) <= len(roster.placements)
@@ -344,7 +339,7 @@ def choose_holders(
 
 
 def _choose_holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[int, Peer]) -> int:
-    if handle.version < version.BACKUPS:  # a shard that was just added
+    if handle.pipeline.awaited_version:  # a shard that was just added, or old data
         return 0
     local = node if isinstance(handle, Group) else 0
     if handle.id == METADATA_GROUP or (local and node in wanted):

@@ -92,7 +92,7 @@ class RoundRequest(NamedTuple):
     """What a standby holds: the lineage of its copy, the cut by group, and what broken rounds have brought.
 
     Args:
-        attempt: counts the requests of a standby's process. 0: it continues no answer, as in release 1.0.
+        attempt: counts the requests of a standby's process. 0: it continues no answer.
         broken_attempt, offset: the answer that it can continue, and how many bytes it has of that.
     """
 
@@ -110,7 +110,7 @@ class RoundRequest(NamedTuple):
         }
 
     def numbers(self, gids: Sequence[int]) -> list[int]:
-        """Each group's `BaseCut`, and then each group's `ReceivedUpTo`. A holder of release 1.0 ignores the latter."""
+        """Each group's `BaseCut`, and then each group's `ReceivedUpTo`."""
         parts: list[BaseCut | ReceivedUpTo] = [
             self.groups[gid] if gid < len(self.groups) else BaseCut() for gid in gids
         ]

@@ -74,7 +74,7 @@ class Header(NamedTuple):
         groups: by group id.
         ancestors: the lineage and the metadata's index of each backup from which the cluster descends by restores.
         kept: by group, the index up to which a round leaves out the entries, because the standby has them from a
-            broken one; 0: it leaves out none. Empty in a backup, and from release 1.0.
+            broken one; 0: it leaves out none. Empty in a backup.
     """
 
     lineage: str

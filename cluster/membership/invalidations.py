@@ -18,7 +18,6 @@ from typing import NamedTuple
 from cluster.cluster_time import Clock
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.metadata_lease import MetadataLease
-from cluster.replication import version
 from cluster.replication.envelope import HealthReport, Invalidate, InvalidateReply
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
@@ -87,10 +86,8 @@ class Invalidations:
     # -- the node that has made a change ---------------------------------------------------------------
 
     def is_settled(self, index: int) -> bool:
-        """Not before all of the entry is applied here. While a node runs a release without leases, that must do."""
-        if self.settled < index <= self._group.applied and (
-            self._group.version < version.LEASES or self._is_known_everywhere(index)
-        ):
+        """Not before all of the entry is applied here."""
+        if self.settled < index <= self._group.applied and self._is_known_everywhere(index):
             self._advance_settled(index)
         return index <= self.settled
 

@@ -14,7 +14,6 @@ from cluster.membership.peer import Peer
 from cluster.membership.swaps import Swapper
 from cluster.membership.usage import Usage
 from cluster.raft.membership import is_voter
-from cluster.replication import version
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.roster import LeaveReason, Member, Roster, State
@@ -98,9 +97,7 @@ class Lifecycle:
             return roster
         planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
         # Full nodes need the new shards most: their queues can move there.
-        may_refine = {*unfit.values()} <= {LOW_ON_DISK_REASON} and self._groups[
-            METADATA_GROUP
-        ].version >= version.USAGE_REPORTS
+        may_refine = {*unfit.values()} <= {LOW_ON_DISK_REASON}
         if may_refine:
             planned = planner.add_and_regroup_shards(planned, voting, self.usage)
         if planned == roster:
@@ -160,7 +157,7 @@ class Lifecycle:
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
-        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.USAGE_REPORTS:
+        if node not in self.usage.free:
             return False  # the planner must know its room
         reports = self._detector.reports_health
         return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)

@@ -110,7 +110,7 @@ class MembershipManager:
         if self.requests.pending:
             self.requests.tick(roster, now_ms)
         self._ticks_to_next_pass -= 1
-        if self._ticks_to_next_pass > 0 or not self.requests.is_enabled or self.member is None:
+        if self._ticks_to_next_pass > 0 or self.member is None:
             return
         self._ticks_to_next_pass = 0 if self._reconfiguration.tick(roster, now_ms) else CONTROL_LOOP_TICKS
         self.lifecycle.watch_disks(roster, now_ms)

@@ -7,7 +7,8 @@ clock that the report echoes. So no two clocks are compared, and an idle node se
 
 Whoever has changed the metadata answers only when no lease is left that allows the older state (invalidations.py).
 
-Invariant: while `is_valid`, this replica has every change that any node has answered.
+Invariant: while `is_valid`, this replica has every change that any node has answered, and is at the floor of the
+versions or above it (cluster/replication/version.py).
 """
 
 from collections.abc import Callable
@@ -17,7 +18,6 @@ from cluster.interfaces import Compacted, DamagedRow, RepairPending
 from cluster.membership.failure_detector import CONTACT_TIMEOUT_DIVISOR, NEVER_MS, FailureDetector
 from cluster.membership.leases import Leases
 from cluster.raft.quorum import joint_value
-from cluster.replication import version
 from cluster.replication.envelope import Health, HealthReport
 from cluster.replication.group import Group
 from cluster.types import METADATA_GROUP, EntryKind
@@ -29,7 +29,7 @@ UNAPPLIED_BYTES_MAX = 1 << 20
 
 
 def promise_duration_ms(lease_ms: int) -> int:
-    """How long a promise binds its maker. Up to release 1.0, a slewed clock runs up to 11/9 as fast as another."""
+    """How long a promise binds its maker. The margin covers clocks that are slewed in opposite directions."""
     return lease_ms * 5 // 4 + CLOCK_AGE_MS_MAX
 
 
@@ -139,7 +139,8 @@ class MetadataLease:
         ):
             return
         ends_ms = self._quorum_promised_ms() + self._lease_ms if self._peers else NEVER_MS
-        is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
+        is_usable = self._has_caught_up and self._group.version >= self._group.floor
+        is_promised = now_ms < ends_ms and is_usable and not self.is_stopping
         is_valid = is_promised and applied >= self._expected_index
         if is_valid and not self.is_valid:
             self._on_update()
@@ -153,17 +154,8 @@ class MetadataLease:
         )
 
     def _quorum_promised_ms(self) -> int:
-        """The time from which a majority has promised. Older releases promise nothing, so their contact must do.
-
-        That goes by the program of each peer: a replica that lags does not know that its group has been upgraded.
-        """
+        """The time from which a majority has promised."""
         times = self._received_promise_ms | {self._detector.node: NEVER_MS - self._lease_ms}
-        if self._group.version < version.LEASES:
-            times |= {
-                node: peer.contact_ms
-                for node, peer in self._peers.items()
-                if version.FIRST <= peer.version < version.LEASES
-            }
         configuration = self._configuration
         return joint_value(configuration.voters, configuration.outgoing, times) if configuration.voters else 0
 

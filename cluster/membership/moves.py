@@ -55,7 +55,6 @@ class Moves:
         self._voter_count = membership.roster.voter_count
         self._names = membership.names
         self._lifecycle = membership.lifecycle
-        self._can_change_roster = membership.requests.is_enabled
         self._leaving_last = membership.member if membership.leaves_last else None
         self._groups = groups
         self._outage = Outage(membership, detector, groups)
@@ -126,14 +125,13 @@ class Moves:
         )
 
     def _has_surplus_copies(self, group: Handle) -> bool:
-        is_relayed = self._groups[METADATA_GROUP].version >= version.GATEWAYS and group.id != METADATA_GROUP
-        return is_relayed and bool(group.configuration.learners)
+        return group.id != METADATA_GROUP and bool(group.configuration.learners)
 
     def _is_being_founded(self, group: Handle) -> bool:
         """Whether a shard was added, and its voters have yet to bring it to the version of the others."""
         return (
             group.id > self._roster.formation.shards
-            and group.version < version.ROSTERS
+            and group.version < version.FLOOR
             and all(map(self._lifecycle.is_running, group.configuration.voters))
         )
 
@@ -175,9 +173,7 @@ class Moves:
     def _cluster_obstacle(self) -> str:
         if METADATA_GROUP in self._outage.stopped:
             return f"the metadata has no majority: {self._outage.remedy()}"
-        if not self._groups[METADATA_GROUP].leader:
-            return "the metadata has no leader"
-        return "" if self._can_change_roster else "not all nodes have been up with the newest release yet"
+        return "" if self._groups[METADATA_GROUP].leader else "the metadata has no leader"
 
     def _leaderless_reason(self, gids: Collection[int]) -> str:
         if stopped := [gid for gid in gids if gid in self._outage.stopped]:

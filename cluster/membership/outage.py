@@ -130,7 +130,7 @@ class Outage:
             self._membership.drain(self._roster, names)
         except roster_changes.ChangeRefused:
             return False
-        return self._membership.requests.is_enabled
+        return True
 
     def _start(self) -> str:
         names = self._names(self.down)

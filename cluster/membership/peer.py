@@ -22,7 +22,7 @@ class Peer:
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
     clock_ms: int = 0  # its own clock in its newest envelope
     contact_ms: int = 0  # it is known to have received from this node at this time or later
-    report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none
+    report: HealthReport | None = None  # its newest one; None: there was none yet
     # By type and group: its own clock when it sent the newest of its `STATE_REPORTS`.
     report_clocks_ms: dict[tuple[type, int], int] = field(default_factory=dict)
 
@@ -40,7 +40,7 @@ class Peer:
         if envelope.mark > self.mark:
             self.mark = envelope.mark
         if self.report is None:
-            self.contact_ms = now_ms  # an older release echoes nothing, so receiving from it must be enough
+            self.contact_ms = now_ms  # nothing is echoed before its first report
         if not envelope.clock_ms or envelope.clock_ms < self.clock_ms:
             return False
         self.clock_ms = envelope.clock_ms

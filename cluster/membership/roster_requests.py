@@ -10,7 +10,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.replication import version
 from cluster.replication.envelope import RosterProposal
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
@@ -52,11 +51,6 @@ class RosterRequests:
         messenger.on(RosterProposal, self._receive)
         metadata.register.on_applied = self._on_roster_applied
 
-    @property
-    def is_enabled(self) -> bool:
-        """Whether every node runs a release that knows rosters. Until then requests wait."""
-        return self._metadata.machine.version >= version.ROSTERS
-
     def submit(self, change: Change, on_done: Callable[[Outcome], None]) -> RosterRequest:
         """`on_done` is called once, from a later tick, unless the request is cancelled."""
         request = RosterRequest(change, on_done)
@@ -95,7 +89,7 @@ class RosterRequests:
             return roster
         leader = self._metadata.raft.leader
         is_due = request.sent[:2] != (roster.revision, leader) or now_ms - request.sent[2] >= RESEND_MS
-        if leader and is_due and self.is_enabled:
+        if leader and is_due:
             request.sent = (roster.revision, leader, now_ms)
             proposal = replace(changed, revision=roster.revision + 1)
             if leader == self._metadata.node:

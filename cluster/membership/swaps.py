@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from heapq import nlargest
-from typing import TypeVar
 
 from cluster.membership.disk_shares import DiskShares
 from cluster.membership.usage import DiskHeadroom, Usage
@@ -33,7 +32,6 @@ IMBALANCE_MS_MIN = 30_000
 ASSUMED_COPY_BYTES_PER_S = 32 << 20
 """An imbalance must last for `IMBALANCE_MS_MIN`, and a second more for each so many bytes that its swaps would copy."""
 
-Holder = TypeVar("Holder")
 Swap = dict[int, Placement]
 """The new placements of two shards."""
 

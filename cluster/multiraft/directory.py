@@ -5,7 +5,6 @@ from cluster.interfaces import AnyGroup, DamagedRow, LogStore
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.multiraft.transients import Transients
 from cluster.repair.entry_repair import EntryRepair
-from cluster.replication.version import BACKGROUND_BATCHES
 from cluster.types import METADATA_GROUP, Entry, transient_owner_of
 
 
@@ -31,7 +30,7 @@ class GroupDirectory(dict[int, AnyGroup]):
     def submit_background(self, group: int, parts: tuple[bytes, ...]) -> None:
         """Submit a command that leaves now, but may wait for a tick at the leader (origin.py)."""
         handle = self.handles.get(group)
-        if handle is None or handle.version < BACKGROUND_BATCHES:
+        if handle is None:
             self[group].submit(parts)
         else:
             handle.pipeline.submit_background(parts)

@@ -75,6 +75,7 @@ class HostOptions:
         dead_node_ms: a member that is silent for longer is replaced, if others can take its votes. 0: never.
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
+        floor: the version that all peers are sure to know, and that a group has before this node uses it.
         processor_ms: the processor time that this process has used, and that it has waited for.
         work_clock_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
         loaded: by group, stored checkpoints that are loaded already. The host takes them out.
@@ -88,6 +89,7 @@ class HostOptions:
     silent_ms_max: int = SESSION_GRACE_MS
     marks: Mapping[int, int] = field(default_factory=dict)
     version: int = FIRST
+    floor: int = FIRST
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
     processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
@@ -135,7 +137,13 @@ class Host:
         )
         replicated = {gid: machine for gid, machine in machines.items() if not transient_owner_of(gid)}
         self.replicas = ReplicaSet(
-            node, epoch, store, replicated, new_group=partial(self._new_group, draw), on_handle=use
+            node,
+            epoch,
+            store,
+            replicated,
+            floor=options.floor,
+            new_group=partial(self._new_group, draw),
+            on_handle=use,
         )
         self.groups, self.handles = self.replicas.groups, self.replicas.handles
         self.windows = SendWindows(self.groups, self.handles, self.transients.proxies)
@@ -172,6 +180,7 @@ class Host:
             pipeline,
             self.replicas.touched,
             gateway=gateway,
+            floor=own.floor,
             newest=own.version,
             outbox_retention_ticks=outbox_retention_ticks(own.silent_ms_max),
             budget=self.budget,

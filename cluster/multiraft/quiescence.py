@@ -8,7 +8,7 @@ Each period, a node tells each peer where their common groups stand:
 
 Invariant: nothing has to arrive for a group to wake. It stays quiescent only while each period proves all of this
 again, and its election timeout runs from the last beat. So a lost message, a restart, a link that works in one
-direction, or a member that lags all end in ordinary Raft. So does an older release, which sends no beats.
+direction, or a member that lags all end in ordinary Raft.
 """
 
 from collections.abc import Collection

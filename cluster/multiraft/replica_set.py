@@ -28,6 +28,7 @@ class ReplicaSet:
     """The dictionaries are changed in place, so others may keep them.
 
     Args:
+        floor: the version that a group must have before it gets this node's commands.
         new_group: builds a replica from what the store has of it.
         on_handle: gets the first handle of each group, and each one that replaces it.
 
@@ -45,6 +46,7 @@ class ReplicaSet:
         store: LogStore,
         machines: Mapping[int, StateMachine],
         *,
+        floor: int,
         new_group: Callable[[StateMachine, CommandPipeline, Gateway | None], Group],
         on_handle: Callable[[Handle], None],
     ) -> None:
@@ -56,6 +58,7 @@ class ReplicaSet:
         self._on_handle = on_handle
         self._node = node
         self._epoch = epoch
+        self._floor = floor
         self._store = store
         self._unused_machines = dict(machines)  # those that no replica has taken yet
         # Not of one in use, which it would keep alive.
@@ -130,7 +133,7 @@ class ReplicaSet:
         first = first_configuration_of(self._roster, gid)
         if self._node in first.voters and gid not in self._store.groups():
             self._store.add(gid, first, recovering=not self._is_store_intact)
-        pipeline = CommandPipeline(self._node, gid, self._epoch)
+        pipeline = CommandPipeline(self._node, gid, self._epoch, awaited_version=self._floor)
         is_stored = gid == METADATA_GROUP or self._is_stored(gid)
         if gid != METADATA_GROUP and (not is_stored or self._store.view(gid).initial_state()[0].recovering):
             self._use_gateway(pipeline, Configuration(self._roster.placements[gid].voters), cursor=0)

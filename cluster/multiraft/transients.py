@@ -41,13 +41,11 @@ class Transients:
         return self.proxies[gid]
 
     def receive_batch(self, node: int, batch: Batch) -> None:
-        """One for a third node is passed on, but not to an older release, which would take it for a fault."""
+        """One for a third node is passed on."""
         own = self.own
         if batch.group == own.id:
             own.receive_batch(node, batch)
-        elif (owner := transient_owner_of(batch.group)) in self._peers and self._peers[
-            owner
-        ].report is not None:
+        elif (owner := transient_owner_of(batch.group)) in self._peers:
             self._open.envelope(owner).batches.append(batch)
 
     def receive_expect(self, expect: Expect) -> None:

@@ -15,11 +15,7 @@ def offer_for(raft: RaftState, progress: Progress) -> int:
     """As the leader: the index that a peer may commit once it holds it durably. 0: none above the commit index."""
     lead, log = raft.leadership, raft.log
     assert lead is not None
-    if (
-        log.persisted <= log.commit
-        or progress.recovering
-        or not (progress.takes_offers and progress.is_awaited)
-    ):
+    if log.persisted <= log.commit or progress.recovering or not progress.is_awaited:
         return 0
     voters, index = raft.configuration.voters, min(log.persisted, progress.next_index - 1)
     is_majority = len(voters) <= 3 and progress.id in voters and not raft.configuration.outgoing

@@ -305,12 +305,14 @@ CANDIDATE_HANDLERS: dict[type, Callable[..., None]] = {
     RequestVote: candidate.step_request_vote,
 }
 
+FOLLOWER_HANDLERS: dict[type, Callable[..., None]] = {
+    **follower.MESSAGE_HANDLERS,
+    RequestVote: candidate.step_request_vote,
+    TimeoutNow: candidate.step_timeout_now,
+}
+
 HANDLERS_BY_ROLE: dict[Role, dict[type, Callable[..., None]]] = {
-    Role.FOLLOWER: {
-        **follower.MESSAGE_HANDLERS,
-        RequestVote: candidate.step_request_vote,
-        TimeoutNow: candidate.step_timeout_now,
-    },
+    Role.FOLLOWER: FOLLOWER_HANDLERS,
     Role.PRE_CANDIDATE: CANDIDATE_HANDLERS,
     Role.CANDIDATE: CANDIDATE_HANDLERS,
     Role.LEADER: {**leader.MESSAGE_HANDLERS, RequestVote: candidate.step_request_vote},

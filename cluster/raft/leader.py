@@ -381,7 +381,7 @@ def step_append_reply(raft: RaftState, message: AppendReply) -> None:
         recovering.on_append_reply(lead, progress, message)
     if progress.is_lazy and not message.lazy:
         lead.wants_broadcast = True
-    progress.is_lazy, progress.takes_offers = message.lazy, message.takes_offers
+    progress.is_lazy = message.lazy
     if message.rejected:
         hint = message.hint_index
         if message.hint_term:

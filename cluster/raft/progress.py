@@ -45,7 +45,6 @@ class Progress:
         "next_index",
         "recovering",
         "snapshot_index",
-        "takes_offers",
     )
 
     def __init__(self, peer: int, next_index: int, *, is_active: bool = False) -> None:
@@ -62,7 +61,6 @@ class Progress:
         self.is_held_back = False  # REPLICATE: the window was full before all entries were sent
         self.needs_empty_append = False  # send an append even without entries: its answer shows what was lost
         self.awaited_index = 0  # the newest entry for which a client of the peer waits
-        self.takes_offers = False  # see commit_offers.py
         self.commit_sent = 0  # or offered
         # `Leadership.appended_bytes` when the peer had last been sent all entries.
         self.caught_up_at_bytes = NEVER_CAUGHT_UP

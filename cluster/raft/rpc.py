@@ -62,7 +62,6 @@ class AppendReply:
         lazy: no client waits at this member for commits. It is enough to tell it of them with the next append or
             heartbeat.
         recovering: the member is recovering, so a leader must not count this answer towards a majority.
-        takes_offers: False from an older release, which ignores `commit_offer`.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_REPLY
@@ -75,7 +74,6 @@ class AppendReply:
     hint_term: int = 0
     lazy: bool = False
     recovering: bool = False
-    takes_offers: bool = True
 
 
 @dataclass(slots=True)
@@ -179,7 +177,7 @@ class ReadIndex:
     """Follower to leader: up to which index must I apply the log before my read is current (dissertation 6.4)?
 
     With `confirms`, the question counts as its sender's answer to a round for this read (read_index.py). It is False
-    from a recovering member, and from an older release, which does not say whether it recovers.
+    from a recovering member.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.READ_INDEX

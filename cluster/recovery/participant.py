@@ -119,6 +119,8 @@ def _force_restart(
         batches = [*repeated, commands]
     elif not raft.last_index:  # its queues must not be created by the rules of the first version
         entries = [(EntryKind.VERSION, version.encode(survivor.upgrade.reached))]
+    elif describe(raft, group.id, group.version).version < group.floor:
+        entries = [(EntryKind.VERSION, version.encode(group.floor))]
     if group.outages.is_reported and group.outages.is_long:
         entries.insert(0, (EntryKind.OUTAGE, OUTAGE_LAYOUT.pack(group.outages.since_ts)))
     entries += [

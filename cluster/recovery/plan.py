@@ -165,7 +165,7 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
         r.last_index for r in replicas
     ):
         raise ChangeRefused(
-            "this cluster cannot be recovered, because not all of its nodes ever ran this release: "
+            "this cluster cannot be recovered, because its data are older than release 0.4: "
             "bring a lost node back, or restore the data directories (docs/operations/recovery.md)"
         )
 

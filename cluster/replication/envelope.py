@@ -107,7 +107,7 @@ class RepairReply(NamedTuple):
     """The entry that the receiver wanted. `entries` is empty if the sender has no undamaged copy either.
 
     If the sender has not applied the entry, it may be another one with the same index, which was never committed.
-    If it has applied the entry and has no whole copy, it names its `checkpoint`, unless it runs a release before 1.2.
+    If it has applied the entry and has no whole copy, it names its `checkpoint`.
     """
 
     group: int

@@ -115,6 +115,8 @@ class Gateway:
         is_new = (leader, meta.term) != (self.leader, self.term)
         self.leader, self.revision, self._heard_ms = leader, status.revision, now_ms
         self.applied, self.term, self.last_ts, self.configuration, self.version = meta
+        if self.pipeline.note_version(self.version):
+            self.touch()
         is_stuck = self._cursor_when_behind == self.cursor < status.sent
         self._cursor_when_behind = self.cursor if self.cursor < status.sent else -1
         if is_new or is_stuck or status.epoch != self.pipeline.epoch:

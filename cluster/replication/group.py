@@ -69,6 +69,7 @@ class Group:
         touched: dict[int, Group],
         *,
         gateway: Gateway | None,
+        floor: int,
         newest: int,
         outbox_retention_ticks: int,
         budget: TurnBudget,
@@ -99,7 +100,8 @@ class Group:
         self.compactor = Compactor(raft, state, store, touch=self.touch, budget=budget)
         self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
-        self._newest_version = newest
+        self.floor, self._newest_version = floor, newest
+        self._proposed_version = (0, 0)  # the term and the number of this node's last VERSION entry
         self.snapshot_rows = SnapshotRows()  # of a snapshot that has arrived completely
         self.loaded = loaded  # the state that they describe
         self.installing = False  # these rows are on their way to the disk, or from there into the machine
@@ -108,7 +110,7 @@ class Group:
         self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
         machine.relayed = self.outboxes = RelayBuffers(outbox_retention_ticks // IDLE_CHECK_TICKS)
-        self.supports_gateways = False  # the shard has reached `version.GATEWAYS`
+        self.supports_gateways = self.id != METADATA_GROUP  # each member has a replica of the metadata
         self.is_relay_status_due = False  # the relay has to tell the gateways, and clears this
         self._status_due_index = 0  # once this is applied, the relay sends another status
         # The first batch that is formed during the life of this replica.
@@ -175,12 +177,15 @@ class Group:
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
         self.begun, self.outages.applied_ts = meta.index, meta.ts
         self.outboxes.clear()
+        self._on_version()
+
+    def _on_version(self) -> None:
         self._update_outboxes()
+        if self.pipeline.note_version(self.version):
+            (self.gateway or self).touch()
 
     def _update_outboxes(self) -> None:
-        self.supports_gateways = self.is_relay_status_due = (
-            self.id != METADATA_GROUP and self.version >= version.GATEWAYS
-        )
+        self.is_relay_status_due = self.supports_gateways
         self.outages.is_reported = self.id != METADATA_GROUP and self.version >= version.OUTAGES
         self.outboxes.set_origins(
             [node for node, _ in self.origins.alive() if self._relays_to(node)], self.begun
@@ -301,9 +306,18 @@ class Group:
         self.touch()
         return self.raft.propose(EntryKind.VERSION, [version.encode(number)]) is not None
 
+    def raise_version(self, number: int) -> bool:
+        """As the leader, propose a version unless the log has it, or a newer one. Returns whether it has now."""
+        proposal = (self.raft.term, number)
+        if number <= self.version or proposal <= self._proposed_version:
+            return True
+        if is_taken := self.propose_version(number):
+            self._proposed_version = proposal
+        return is_taken
+
     def propose_roster(self, roster: Roster) -> None:
         """As the leader, propose a newer roster, unless one is in flight. Repeat this until it is applied."""
-        if self._is_roster_settled and self.machine.version >= version.ROSTERS:
+        if self._is_roster_settled:
             index = self.raft.propose(EntryKind.ROSTER, [roster_register.encode(self.id, roster)])
             if index is not None:
                 self._roster_proposal_position = (self.raft.term, index)
@@ -393,9 +407,7 @@ class Group:
         if not (self.installing or self._paused):
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
         raft.has_next_batch = pipeline.is_awaited
-        is_lazy = not self.machine.serves() and (
-            self.machine.version >= version.IMPLIED_WAITS or not (pipeline.pending or barriers.waiting)
-        )
+        is_lazy = not self.machine.serves()
         if is_lazy is not raft.is_lazy:
             raft.set_lazy(is_lazy=is_lazy)
         if raft.has_ready():
@@ -572,7 +584,7 @@ class Group:
                 self.id, version.decode(entry.data), self._newest_version
             )
             self._begin_incarnation(entry)
-            self._update_outboxes()
+            self._on_version()
 
     def _begin_incarnation(self, entry: Entry) -> None:
         if self.machine.version >= version.INCARNATIONS:
@@ -695,13 +707,15 @@ class Group:
             self.raft.peer_waits(node, self.applied)  # it may have given batches to an earlier leader
 
     def _upgrade_early(self) -> None:
-        """An old version would ignore the notice of a rollback, and that of an outage."""
+        """The floor goes ahead of all batches. And an old version would ignore a rollback or an outage."""
         is_shard = self.id != METADATA_GROUP
         if (rollback.ORIGIN, RESTORED_EPOCH) in self.origins.alive():
             number = self._newest_version  # a founder has no peers
+        elif self.version < self.floor or (is_shard and self.outages.is_long):
+            number = max(self.agreed_version(), self.floor)
         else:
-            number = self.agreed_version() if is_shard and self.outages.is_long else 0
-        is_proposed = number > self.version and self.propose_version(number)
+            number = 0
+        is_proposed = number > self.version and self.raise_version(number)
         self.outages.is_reported = is_shard and (number if is_proposed else self.version) >= version.OUTAGES
 
     def compact_soon(self) -> None:

@@ -10,15 +10,13 @@ To add a peer message:
 3. Refuse what no correct peer sends in cluster/membership/peer_validation.py.
 4. Call `Messenger.on` in the receiver's constructor, and `Messenger.send` in the sender.
 
-An older node ends the connection at an unknown type, so send a new one only from a behaviour version on.
+A node of the last release ends the connection at an unknown type, so send a new one only from a behaviour version on.
 """
 
 from collections.abc import Callable, Collection, Container
-from typing import Any, TypeVar
+from typing import Any
 
 from cluster.replication.envelope import PIGGYBACKED, Envelope, PeerMessage
-
-M = TypeVar("M", bound=PeerMessage)
 
 
 class Messenger:
@@ -37,7 +35,7 @@ class Messenger:
         self._handlers: dict[type, Callable[[int, Any], None]] = {}
         self.waiting: dict[int, dict[tuple[type, int], PeerMessage]] = {}
 
-    def on(self, kind: type[M], handler: Callable[[int, M], None]) -> None:
+    def on[M: PeerMessage](self, kind: type[M], handler: Callable[[int, M], None]) -> None:
         """`handler` gets the sender and the message, after validation. It may raise PeerProtocolError."""
         assert kind not in self._handlers
         self._handlers[kind] = handler

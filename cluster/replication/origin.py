@@ -100,6 +100,8 @@ class CommandPipeline:
     node: int
     group: int
     epoch: int
+    # Until the group is known to have this version, only empty commands leave (version.py). 0: it has.
+    awaited_version: int = 0
     next_seq: int = 1
     submitted: int = 0
     applied: int = 0
@@ -194,6 +196,13 @@ class CommandPipeline:
             self._linger_turn = turn
         return self._linger_turn == turn
 
+    def note_version(self, number: int) -> bool:
+        """The group has committed this version. Returns whether commands that have waited for it can leave now."""
+        if not 0 < self.awaited_version <= number:
+            return False
+        self.awaited_version = 0
+        return self.can_form_batch
+
     def form(self, turn: int) -> list[PendingBatch]:
         """Make numbered batches of the gathered commands, unless enough is in flight already."""
         if not self.can_form_batch or turn == self._linger_turn:
@@ -201,7 +210,10 @@ class CommandPipeline:
         formed: list[PendingBatch] = []
         start = start_bytes = done = 0
         first_command = self.submitted - len(self._ends)
-        count = self._admit_costly() if self._costly_commands else len(self._ends)
+        if self.awaited_version:
+            count = self._ends.count((0, 0))
+        else:
+            count = self._admit_costly() if self._costly_commands else len(self._ends)
         while done < count and self.unapplied_bytes < UNAPPLIED_BYTES_MAX:
             last = done
             while last + 1 < count and self._ends[last + 1][1] - start_bytes <= BATCH_BYTES_MAX:

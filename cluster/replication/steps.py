@@ -5,10 +5,9 @@ changes neither the state nor the effects. So the budget can go by a real clock,
 """
 
 from collections.abc import Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
-Steps = Generator[None, None, T]
+type Steps[T] = Generator[None, None, T]
 """A step should take well under a millisecond."""
 
 TURN_NS = 10_000_000
@@ -82,7 +81,7 @@ class TurnBudget:
         self._live_count_steps_left -= 1
         return self._live_count_steps_left >= 0
 
-    def publish_in_steps(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
+    def publish_in_steps[T](self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
         """Within `run`: publish many effects a few at a time. Returns the last few, which go with the entry's end."""
         start = 0
         while len(effects) - start > STEP_EFFECTS_MAX:

@@ -5,6 +5,10 @@ So each member changes its behaviour at the same place, also when it applies the
 group's leader writes this entry when every node runs a program that knows the version
 (cluster/membership/upgrade.py). Afterwards a program that does not know the version can take no part: the other nodes
 refuse it, and it refuses its own data.
+
+No peer is older than `FLOOR`, so a group comes that far without waiting for any node. Invariant: each command of this
+program is applied at the floor or above it. A leader proposes the floor ahead of all batches (group.py), and a node
+holds its commands back until it has seen it in the group (origin.py), because a leader of the last release does not.
 """
 
 import struct
@@ -17,22 +21,18 @@ RELEASE_1_0 = 20
 RELEASE_1_1 = 21
 RELEASE_1_2 = 22
 RELEASE_1_3 = 23
-UNRELEASED = dict.fromkeys(range(3, 13), 13) | dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
-"""The versions that only development builds wrote, each with the one that has replaced it. No log of a release has
-them, because a leader goes at once to the newest version that all programs know."""
+FLOOR = RELEASE_1_2
+"""The version of the last release. Older programs are refused, and older groups serve no client."""
+OLDER_RELEASE_TEXT = (
+    "runs a Warren older than 1.2, which cannot share a cluster with this release: "
+    "roll all nodes to 1.2 first, or stop all nodes and start them with the new release"
+)
+DEV_BACKUP_VERSIONS = dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
+"""What development builds of 0.4 wrote into backups, each with the version that has replaced it."""
 
 # The capabilities of this package, each with the release that has brought it. Other modules name only these.
-BACKGROUND_BATCHES = RELEASE_0_4  # a command may wait for a tick at the leader
-BACKUPS = RELEASE_0_4
-GATEWAYS = RELEASE_0_4  # only a shard's voters keep a replica, and its leader relays effects to the others
-ROSTERS = RELEASE_0_4  # members can change: logs have ROSTER entries, and peers send roster proposals
-USAGE_REPORTS = RELEASE_0_4  # nodes tell each other their load, and their room on disk and in memory
-IMPLIED_WAITS = RELEASE_0_5  # a follower need not tell its leader that it waits for its own batches
-BULK_PIECES = RELEASE_1_0  # a large message between peers may come in pieces
+ROSTERS = RELEASE_0_4  # logs have ROSTER entries, without which no recovery can leave a member out
 INCARNATIONS = RELEASE_1_0  # a group notes those of its log, and so do streams and the checkpoints of links
-LEASES = RELEASE_1_0  # a node acts on its copy of the metadata only under one, and changes wait for that
-STANDBYS = RELEASE_1_0  # also a retirement and a predecessor
-BARE_PAYLOADS = RELEASE_1_2  # large payloads may follow their envelope, without frames around them
 OUTAGES = RELEASE_1_3  # the log of a shard says when no client could reach it
 TRUSTED_STARTS = RELEASE_1_3  # a group takes a leap of a boot epoch for the notice of a rollback
 
@@ -40,11 +40,7 @@ _VERSION_LAYOUT = struct.Struct(">I")
 
 
 class UnsupportedVersion(Exception):
-    """This program cannot follow the version of its node's data. The node must stop, and keep them as they are."""
-
-
-class NewerVersion(UnsupportedVersion):
-    """This program is older than the data of its node."""
+    """This program is older than the data of its node. The node must stop, and keep them as they are."""
 
     def __init__(self, group: int, version: int, newest: int) -> None:
         super().__init__(
@@ -65,18 +61,8 @@ def decode(data: bytes) -> int:
 def effective_version(group: int, number: int, newest: int) -> int:
     """The version that a machine follows once its log or checkpoint says `number`. Raises UnsupportedVersion."""
     if number > newest:
-        raise NewerVersion(group, number, newest)
-    if is_retired_dev_version(number, newest):
-        raise UnsupportedVersion(
-            f"the data of this node are of an unreleased Warren (group {group} is at version {number}, which no "
-            f"release supports): run that build again, or start with an empty data directory; the data stay as they are"
-        )
+        raise UnsupportedVersion(group, number, newest)
     return max(number, FIRST)
-
-
-def is_retired_dev_version(number: int, newest: int) -> bool:
-    """Whether a program that knows versions up to `newest` lacks the behaviour of this older one."""
-    return number in UNRELEASED and newest >= UNRELEASED[number]
 
 
 def incompatibility(newest: int, reached: int) -> str:
@@ -86,7 +72,9 @@ def incompatibility(newest: int, reached: int) -> str:
     """
     if max(newest, FIRST) >= reached:
         return ""
+    if newest < FLOOR <= reached:
+        return f"it {OLDER_RELEASE_TEXT}"
     return (
-        f"it runs an older Warren than its cluster needs (it knows version {max(newest, FIRST)}, the cluster has come "
+        f"it runs an older Warren than its cluster needs (it knows version {newest}, the cluster has come "
         f"to {reached}): install the Warren that the other nodes run; its data stay as they are"
     )

@@ -7,14 +7,13 @@ _OPTIONAL_ENGINE_MINORS = range(80, 86)
 """Releases 1.80 to 1.85 of grpcio. They leave the sockets to threads of an "event engine", unless a setting forbids it.
 Older releases have no such threads. From 1.86 on, a server always has them, and the setting is an error on stderr."""
 EVENT_ENGINE_OFF_FLAGS = "-event_engine_client,-event_engine_listener"
-GRPCIO_RELEASE = version("grpcio")
 
 # grpc reads these variables once, when it is imported. So they are set before that, and an operator's values win.
 # grpc logs only errors, because the connections log the rest themselves (peer_connection.py).
 os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
 # Without the engine, the thread that waits for completions reads the sockets itself. So a message passes through one
 # thread less (ADR 12).
-_major, _minor = GRPCIO_RELEASE.split(".")[:2]
+_major, _minor = version("grpcio").split(".")[:2]
 ENGINE_CAN_BE_OFF = _major == "1" and int(_minor) in _OPTIONAL_ENGINE_MINORS
 if ENGINE_CAN_BE_OFF:
     os.environ.setdefault("GRPC_EXPERIMENTS", EVENT_ENGINE_OFF_FLAGS)

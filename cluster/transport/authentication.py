@@ -84,10 +84,10 @@ def _prove_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes) 
 
 
 class PeerAuthenticator:
-    """The callee's side. `former_secret`, unless empty, is accepted too."""
+    """The callee's side."""
 
-    def __init__(self, secret: bytes, node: int, former_secret: bytes = b"") -> None:
-        self._secrets = (secret, former_secret) if former_secret else (secret,)
+    def __init__(self, secret: bytes, node: int) -> None:
+        self._secret = secret
         self._node = node
         self._challenges: dict[str, bytes] = {}  # connection -> challenge, oldest first
 
@@ -110,14 +110,11 @@ class PeerAuthenticator:
         challenge = self._challenges.pop(connection, None)
         if challenge is None or len(claim) != _CLAIM_LAYOUT.size:
             return None
-        proved = [
-            each for each in self._secrets if hmac.compare_digest(prove_call(each, challenge, claim), proof)
-        ]
-        if not proved:
+        if not hmac.compare_digest(prove_call(self._secret, challenge, claim), proof):
             return None
         answer = _ANSWER_LAYOUT.pack(self._node)
         return AuthenticatedCaller(
             Claim._make(_CLAIM_LAYOUT.unpack(claim)),
             answer,
-            _prove_answer(proved[0], challenge, claim, answer),
+            _prove_answer(self._secret, challenge, claim, answer),
         )

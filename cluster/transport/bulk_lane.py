@@ -24,11 +24,10 @@ PIECES_DRAIN_S = 10.0
 
 
 class BulkLane:
-    """One stream. `run` must be running. `version` is the newest one that the peer's program knows."""
+    """One stream. `run` must be running."""
 
-    def __init__(self, call: Call, *, version: int) -> None:
+    def __init__(self, call: Call) -> None:
         self.queue = SendQueue()
-        self._version = version
         self._remaining_pieces: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
         self._pieces_bytes = self._fetch_reply_bytes = 0  # of that envelope
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
@@ -102,7 +101,7 @@ class BulkLane:
         self._write(envelope, before - self.queue.bytes)
 
     def _write(self, envelope: Envelope, size: int) -> None:
-        if size > INLINE_BYTES_MAX and (messages := to_messages(envelope, size, self._version)):
+        if size > INLINE_BYTES_MAX and (messages := to_messages(envelope, size)):
             self._remaining_pieces = messages
             self._pieces_bytes, self._fetch_reply_bytes = size, answer_bytes(envelope)
             self.queue.filled.set()

@@ -51,7 +51,7 @@ from cluster.replication.envelope import (
 )
 from cluster.transport.frames import join, split
 from cluster.transport.legacy import notes
-from cluster.transport.shapes import Field, Kind, Shape, ShapeBuilder
+from cluster.transport.shapes import ShapeBuilder, checked_row
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
@@ -211,11 +211,17 @@ _ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3, "counts": 2}
 _TYPE_BY_PROTO_FIELD: dict[str, Any] = {name: kind for kind, name in _PROTO_FIELD_BY_TYPE.items()}
 
 
+def _escaped(vhost: str) -> str:
+    """A name may have stray bytes, which a string of protobuf may not."""
+    return vhost.encode(errors="backslashreplace").decode()
+
+
+class _SizesByVhost(Counter[str]):
+    def __missing__(self, vhost: str) -> int:
+        return self.get(_escaped(vhost), 0)
+
+
 def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[bytes]) -> None:
-    if message.__class__ in notes.ENCODERS:
-        out.relay_note.group, note = notes.encode(message)
-        data.append(note)
-        return
     proto = getattr(out, _PROTO_FIELD_BY_TYPE[message.__class__])
     proto.SetInParent()  # all of its values may be 0
     value: Any
@@ -225,9 +231,9 @@ def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[by
         if name == "payload":
             data.append(value)
         elif name == "by_vhost":
-            proto.by_vhost.update(value)
+            proto.by_vhost.update({_escaped(vhost): size for vhost, size in value.items()})
         elif name in _ROW_WIDTHS:
-            getattr(proto, name).extend([pb.Numbers(values=row) for row in value])
+            getattr(proto, name).extend([pb.Numbers(values=map(int, row)) for row in value])
         elif not isinstance(value, tuple):
             setattr(proto, name, value)
         elif name == "entries":
@@ -259,11 +265,9 @@ def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> Peer
         elif name == "checkpoint":
             values.append(_read_meta(value) if m.HasField(name) else None)
         elif name == "by_vhost":
-            values.append(Counter(dict(value)))
+            values.append(_SizesByVhost(dict(value)))
         elif name in _ROW_WIDTHS:
-            if any(len(row.values) != _ROW_WIDTHS[name] for row in value):
-                raise ValueError(f"a malformed row of {name}")
-            values.append(tuple([tuple(row.values) for row in value]))
+            values.append(tuple([checked_row(name, _ROW_WIDTHS[name], tuple(row.values)) for row in value]))
         else:
             values.append(tuple([(row.key, row.value) for row in value] if name == "rows" else value))
     message: PeerMessage = _TYPE_BY_PROTO_FIELD[content]._make(values)
@@ -315,7 +319,7 @@ def _write_append_reply(target: pb.Rpc, message: rpc.AppendReply) -> None:
     out = target.append_reply
     out.index, out.rejected = message.index, message.rejected
     out.hint_index, out.hint_term = message.hint_index, message.hint_term
-    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, message.takes_offers
+    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, True
 
 
 def _write_heartbeat(target: pb.Rpc, message: rpc.Heartbeat) -> None:
@@ -394,7 +398,7 @@ def _read_message(proto: pb.Rpc, source: int, target: int, next_payload: NextPay
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "append_reply": lambda m, s, t, term: rpc.AppendReply(
-        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering, m.takes_offers
+        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering
     ),
     "heartbeat": lambda m, s, t, term: rpc.Heartbeat(s, t, term, m.leader_commit, m.token),
     "heartbeat_reply": lambda m, s, t, term: rpc.HeartbeatReply(s, t, term, m.token),
@@ -414,9 +418,8 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
 
 def compiled_codec() -> Codec:
     inner = {"entries": Entry, "meta": SnapshotMeta, "configuration": Configuration}
-    shapes = ShapeBuilder({**inner, "replies": tuple, "shortages": tuple}, {"health": _health})
+    shapes = ShapeBuilder({**inner, "replies": tuple, "shortages": tuple}, {"health": _health}, _ROW_WIDTHS)
     rpcs, others, own = (each.DESCRIPTOR.fields_by_name for each in (pb.Rpc, pb.PeerMessage, pb.Envelope))
-    note = Field("group", pb.RelayNote.GROUP_FIELD_NUMBER, Kind.UINT32), Field("payload", 0, Kind.PAYLOAD)
     lists = {"batches": Batch, "expects": Expect, "reports": HealthReport, "beats": Beat}
     return Codec(
         rpcs=[
@@ -424,12 +427,7 @@ def compiled_codec() -> Codec:
             shapes.of(kind, rpcs[kind.KIND.name.lower()], [field.name for field in fields(kind)[3:]])
             for kind in get_args(rpc.RaftMessage)
         ],
-        peer_messages=[
-            Shape(kind, others["relay_note"].number, note, notes.encode, notes.decode)
-            if kind in notes.ENCODERS
-            else shapes.of(kind, others[name])
-            for kind, name in _PROTO_FIELD_BY_TYPE.items()
-        ],
+        peer_messages=[shapes.of(kind, others[name]) for kind, name in _PROTO_FIELD_BY_TYPE.items()],
         lists=[shapes.of(kind, own[name]) for name, kind in lists.items()],
         serialize=serialize,
         parse=parse,

@@ -19,7 +19,6 @@ import logging
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeVar
 
 import grpc
 
@@ -34,8 +33,6 @@ FALLBACK_DELAY_MS = 250
 
 CONNECTION_ERRORS = (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError)
 """What a call raises if its connection fails."""
-
-T = TypeVar("T")
 
 
 class UnreachableError(Exception):
@@ -121,7 +118,7 @@ class Dialer:
         """Probe the address at which the peer answered last. If that refuses, the process that answered has ended."""
         return await probe_port(self._last_good_address, self.port)
 
-    async def dial(self, connect: Callable[[str], Awaitable[T]], timeout_ms: int) -> T:
+    async def dial[T](self, connect: Callable[[str], Awaitable[T]], timeout_ms: int) -> T:
         """Call `connect` with one open address after the other, and return its first result. One call at a time.
 
         Args:

@@ -8,16 +8,15 @@ protobuf writes one field after the other. So `join` puts the bytes of a frame t
 parser can read them. `split` takes apart large frames of `join`, and leaves all other frames to the generated parser.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from google.protobuf.message import DecodeError
 
 from cluster.wire import peer_pb2 as pb
 
 _ENVELOPE_TAG = pb.Frame.ENVELOPE_FIELD_NUMBER << 3 | 2  # 2: a length, then as many bytes
-PIECE_TAG = bytes((pb.Frame.PIECE_FIELD_NUMBER << 3 | 2,))
 ANNOUNCEMENT_TAG = bytes((pb.Frame.ANNOUNCEMENT_FIELD_NUMBER << 3 | 2,))
-"""The first byte of a frame that has a piece or an announcement in the place of an envelope (pieces.py)."""
+"""The first byte of a frame that has an announcement in the place of an envelope (pieces.py)."""
 _DATA_TAG = pb.Frame.DATA_FIELD_NUMBER << 3 | 2
 PLAIN_PARSE_BYTES_MAX = 16 << 10
 """A frame up to this size is left to the generated parser: its copies cost less than the steps of `_slice_payloads`."""
@@ -36,26 +35,20 @@ def join(frame: pb.Frame, data: Iterable[bytes | memoryview]) -> bytes:
 
 def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
     """The frame in these bytes, and its data. The data need not be in the frame itself. Raises ValueError."""
-    frame, data = split_into_views(raw)
-    return frame, list(map(bytes, data))
-
-
-def split_into_views(raw: bytes) -> tuple[pb.Frame, Sequence[bytes | memoryview]]:
-    """Like `split`, but the data of a large frame are not copied."""
     data: list[memoryview] = []
     end = _slice_payloads(raw, data) if len(raw) > PLAIN_PARSE_BYTES_MAX else 0
     try:
         if end:
-            return pb.Frame.FromString(raw[:end]), data
+            return pb.Frame.FromString(raw[:end]), list(map(bytes, data))
         frame = pb.Frame.FromString(raw)
     except DecodeError as error:
         raise ValueError("bytes that are no frame") from error
-    return frame, frame.data
+    return frame, list(frame.data)
 
 
 def _slice_payloads(raw: bytes, data: list[memoryview]) -> int:
     """Append the data behind the envelope to `data`. Returns where the envelope ends; 0: `join` did not make this."""
-    if not raw or raw[0] not in (_ENVELOPE_TAG, PIECE_TAG[0], ANNOUNCEMENT_TAG[0]):
+    if not raw or raw[0] not in (_ENVELOPE_TAG, ANNOUNCEMENT_TAG[0]):
         return 0
     size = len(raw)
     _, end = _field_span(raw, 1)

@@ -7,7 +7,7 @@ import grpc
 
 from cluster.interfaces import MARK_MAX
 from cluster.replication.origin import BOOT_MAX
-from cluster.replication.version import incompatibility
+from cluster.replication.version import OLDER_RELEASE_TEXT
 from cluster.transport.address_hints import HINTS_KEY, decode_hints
 from cluster.transport.authentication import (
     ANSWER_KEY,
@@ -38,11 +38,6 @@ type OpenStream = Callable[..., Call]
 
 OnAddressHint = Callable[[int, str], None]
 """Gets the number of a node, and an IP address at which it may be (address_hints.py)."""
-
-OLDER_RELEASE_TEXT = (
-    "runs an older release, which has no cluster_secret and cannot talk to this one: "
-    "stop all nodes, then start them together with the new release"
-)
 
 
 class RefusedError(Exception):
@@ -101,7 +96,7 @@ def check_reply(identity: LocalIdentity, reply: pb.HelloReply) -> None:
         raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
     if reply.rejection:
         raise RefusedError(f"refuses this node: {reply.rejection}", reply.remembered_mark)
-    if reason := incompatibility(reply.version, identity.reached()):
+    if reason := identity.refusal_of(reply.version):
         raise RefusedError(f"can take no part: {reason}")
 
 
@@ -112,17 +107,6 @@ async def authenticate(
     exchange: OpenStream = channel.stream_stream(
         f"/{SERVICE}/{STREAM_METHOD}", response_deserializer=pb.HelloReply.FromString
     )
-    for secret in identity.secrets:
-        claim = make_claim(node, peer, lane)
-        if (call := await _authenticate_with(secret, identity, peer, exchange, claim)) is not None:
-            return call
-    raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
-
-
-async def _authenticate_with(
-    secret: bytes, identity: LocalIdentity, peer: int, exchange: OpenStream, claim: bytes
-) -> Call | None:
-    """None: the peer does not know this secret."""
     first_call = exchange()
     # A release without a secret would wait for a hello. If none can come, it ends the call with OK and no challenge.
     with contextlib.suppress(grpc.aio.AioRpcError, grpc.aio.InternalError):  # the status has the reason
@@ -135,7 +119,8 @@ async def _authenticate_with(
         if (reason := tls_failure(await first_call.details() or "")) and identity.certificate is not None:
             raise NotThePeerError(reason)
         raise ConnectionResetError(f"no challenge but {await first_call.code()}")
-    proof = prove_call(secret, challenge, claim)
+    claim = make_claim(node, peer, lane)
+    proof = prove_call(identity.secret, challenge, claim)
     call: Call = exchange(metadata=((CLAIM_KEY, claim), (PROOF_KEY, proof)))
     # A callee that ends the call at once repeats its headers in the trailers, which cannot get lost.
     headers = await call.initial_metadata() or await call.trailing_metadata()
@@ -143,13 +128,13 @@ async def _authenticate_with(
     if not proof and (code := await call.code()) is not grpc.StatusCode.UNAUTHENTICATED:
         error = EndedWithoutProofError if code is grpc.StatusCode.OK else ConnectionResetError
         raise error("the stream ended before the proof")
-    node = verify_answer(secret, challenge, claim, answer, proof)
-    if node is None:
-        return None
-    if peer not in (node, ANY_NODE_ID):
-        if node == ANY_NODE_ID:
+    callee = verify_answer(identity.secret, challenge, claim, answer, proof)
+    if callee is None:
+        raise NotThePeerError("has another cluster_secret than this node: give the same one to every node")
+    if peer not in (callee, ANY_NODE_ID):
+        if callee == ANY_NODE_ID:
             raise ConnectionResetError("the node has not been admitted yet")
-        raise NotThePeerError(f"is node {node}: correct the addresses in peers")
+        raise NotThePeerError(f"is node {callee}: correct the addresses in peers")
     return call
 
 

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Container
 from dataclasses import dataclass, field
 
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
-from cluster.replication.version import FIRST, incompatibility
+from cluster.replication.version import FLOOR, incompatibility
 from cluster.roster import Roster
 from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transport.certificate import PeerCertificate
@@ -108,7 +108,6 @@ class LocalIdentity:
         reached: returns the highest version that a group of this node has reached; 0: it has no groups yet.
         certificate: of this node, if the nodes speak TLS with each other.
         secret: authenticates the nodes to each other.
-        former_secret: the same secret as earlier releases read it from its file, if that differs; also accepted.
         cluster_name: the name alone.
         address: host:port at which this node wants to be reached; empty if it does not say.
         roster: returns the newest roster of this node, if it has one.
@@ -122,11 +121,10 @@ class LocalIdentity:
     boot: int
     mark: Callable[[], int] = lambda: 0
     discovery_reply: Callable[[int], DiscoveryReply] = lambda _: DEFAULT_DISCOVERY_REPLY
-    version: int = FIRST
+    version: int = FLOOR
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
     secret: bytes = field(repr=False, kw_only=True)
-    former_secret: bytes = field(default=b"", repr=False, kw_only=True)
     cluster_name: str = ""
     address: str = ""
     roster: Callable[[], Roster | None] = lambda: None
@@ -139,10 +137,9 @@ class LocalIdentity:
         roster = self.roster()
         return roster.revision if roster is not None else 0
 
-    @property
-    def secrets(self) -> tuple[bytes, ...]:
-        """The accepted secrets, in the order in which a caller tries them."""
-        return (self.secret, self.former_secret) if self.former_secret else (self.secret,)
+    def refusal_of(self, version: int) -> str:
+        """Why this node does not talk to a program that knows versions up to this one; empty if it does."""
+        return incompatibility(version, max(self.reached(), FLOOR))
 
 
 def hello_frame(identity: LocalIdentity, target: int, lane: pb.Lane) -> pb.Frame:
@@ -204,7 +201,7 @@ def _check_caller(identity: LocalIdentity, peers: Container[int], hello: pb.Hell
         return f"it speaks protocol {hello.protocol}, this node speaks {PROTOCOL_VERSION}"
     if hello.node not in peers:
         return f"node {hello.node} is no other member of this cluster"
-    return incompatibility(hello.version, identity.reached())
+    return identity.refusal_of(hello.version)
 
 
 def _check_store(reply: pb.HelloReply, hello: pb.Hello) -> str:

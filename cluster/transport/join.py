@@ -11,7 +11,7 @@ import grpc
 
 from cluster.membership.bootstrap import DiscoveryReply
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.replication.version import incompatibility
+from cluster.replication.version import OLDER_RELEASE_TEXT
 from cluster.roster import Profile, Roster
 from cluster.transport.handshake import EndedWithoutProofError, RefusedError, authenticate, check_reply
 from cluster.transport.hello import (
@@ -29,7 +29,6 @@ Admit = Callable[[Profile], Awaitable[int]]
 
 JOIN_SUPPORT_HEADER = "join-bin"
 """A header by which the callee shows that it knows the call. An older release proves the secret, and ends the call."""
-JOIN_UNSUPPORTED_TEXT = "runs an older release, which admits no nodes: upgrade all nodes of its cluster first"
 
 
 @dataclass(slots=True, frozen=True)
@@ -75,9 +74,9 @@ async def call_join(
     try:
         call = await authenticate(identity, channel, node=ANY_NODE_ID, peer=ANY_NODE_ID, lane=JOIN)
     except EndedWithoutProofError:
-        raise RefusedError(JOIN_UNSUPPORTED_TEXT) from None
+        raise RefusedError(OLDER_RELEASE_TEXT) from None
     if (await call.initial_metadata()).get(JOIN_SUPPORT_HEADER) is None:
-        raise RefusedError(JOIN_UNSUPPORTED_TEXT)
+        raise RefusedError(OLDER_RELEASE_TEXT)
     hello = pb.Hello(
         cluster=identity.cluster_name,
         protocol=PROTOCOL_VERSION,
@@ -129,7 +128,7 @@ def _check_joiner(identity: LocalIdentity, hello: pb.Hello) -> None:
         )
     if hello.protocol != PROTOCOL_VERSION:
         raise ChangeRefused(f"it speaks protocol {hello.protocol}, the cluster speaks {PROTOCOL_VERSION}")
-    if reason := incompatibility(hello.version, identity.reached()):
+    if reason := identity.refusal_of(hello.version):
         raise ChangeRefused(reason)
     record = identity.discovery_reply(ANY_NODE_ID).record
     if hello.HasField("profile") and (record is None or record.cluster != hello.cluster_id):

@@ -94,7 +94,7 @@ class Network:
         return sum([connection.answer_bytes() for connection in self.connections.values()])
 
     async def query(self, node: int, request: bytes) -> list[bytes] | None:
-        """Returns the parts of a peer's response; None: it is down, too slow, or of an older release."""
+        """Returns the parts of a peer's response; None: it is down, or too slow."""
         connection = self.connections.get(node)
         return await connection.query(request) if connection is not None else None
 

@@ -208,7 +208,7 @@ class PeerConnection:
         except BaseException:
             await channels.close()
             raise
-        lane = BulkLane(bulk, version=answer.version)
+        lane = BulkLane(bulk)
         return _Streams(channels, control, SendQueue(), lane, answer)
 
     async def _is_peer_process_dead(self) -> bool:

@@ -4,8 +4,6 @@ A frame is copied whole into gRPC, and several times on its way out of it. So th
 payloads, and announces them. Each follows as a bare message: gRPC gets the very bytes of the entry, and what it returns
 becomes the entry. A still larger one follows in pieces, from which the receiver fills the final bytes.
 
-Releases 1.0 and 1.1 know only pieces in frames, which go ahead of their envelope.
-
 The receiver takes payloads in pieces only as fast as its disk does, however many peers send some (`Admission`).
 """
 
@@ -19,9 +17,8 @@ from io import BytesIO
 
 from cluster.raft.rpc import AppendEntries
 from cluster.replication.envelope import Envelope
-from cluster.replication.version import BARE_PAYLOADS, BULK_PIECES
 from cluster.transport.codec import from_frame, to_frame
-from cluster.transport.frames import PIECE_TAG, join, split, split_into_views
+from cluster.transport.frames import join, split
 from cluster.wire import peer_pb2 as pb
 
 try:
@@ -41,14 +38,12 @@ SILENT_S_MAX = 2.0
 """A payload of which nothing has come for so long holds up nobody."""
 
 
-def to_messages(envelope: Envelope, size_bytes: int, version: int) -> Iterator[bytes] | None:
-    """The messages of an envelope for a peer that knows `version`. None: one frame is enough.
+def to_messages(envelope: Envelope, size_bytes: int) -> Iterator[bytes] | None:
+    """The messages of an envelope. None: one frame is enough.
 
     Each is made when it is needed, and a payload is released with its last piece.
     """
-    if version >= BARE_PAYLOADS:
-        return _announced(envelope) if size_bytes > PIECE_BYTES or _has_large_data(envelope) else None
-    return _framed(envelope) if version >= BULK_PIECES and size_bytes > PIECE_BYTES else None
+    return _announced(envelope) if size_bytes > PIECE_BYTES or _has_large_data(envelope) else None
 
 
 def _has_large_data(envelope: Envelope) -> bool:
@@ -70,18 +65,6 @@ def _announced(envelope: Envelope) -> Iterator[bytes]:
         payload = large.pop(piece.item)
         for at in range(0, piece.size, PIECE_BYTES):
             yield payload[at : at + PIECE_BYTES]  # a slice of the whole is no copy
-
-
-def _framed(envelope: Envelope) -> Iterator[bytes]:
-    frame, data = to_frame(envelope)
-    del envelope
-    for item in range(len(data)):
-        if len(data[item]) > PIECE_BYTES:
-            head = pb.Frame(piece=pb.Piece(item=item, size=len(data[item])))
-            for at in range(0, len(data[item]), PIECE_BYTES):
-                yield join(head, [memoryview(data[item])[at : at + PIECE_BYTES]])
-            data[item] = b""
-    yield join(frame, data)
 
 
 class Admission:
@@ -140,7 +123,7 @@ class Admission:
 
 
 class Reassembly:
-    """The large payloads of one envelope, from its first frame until `close`. Methods raise ValueError."""
+    """The large payloads of one envelope, from its announcement until `close`. Methods raise ValueError."""
 
     def __init__(self, admission: Admission) -> None:
         self._admission = admission
@@ -158,16 +141,10 @@ class Reassembly:
         """Take the next message of the stream."""
         if self._announced:
             await self._add_bare(raw)
-        elif raw[:1] == PIECE_TAG:
-            frame, data = split_into_views(raw)
-            for content in data:
-                await self._fill(frame.piece, content)
         else:
             frame, payloads = split(raw)
-            if frame.HasField("announcement"):
-                self._announced += frame.announcement.payloads
-                frame = pb.Frame(envelope=frame.announcement.envelope)
-            self._envelope = frame, payloads
+            self._announced += frame.announcement.payloads
+            self._envelope = pb.Frame(envelope=frame.announcement.envelope), payloads
 
     async def _add_bare(self, raw: bytes) -> None:
         piece = self._announced[0]
@@ -179,7 +156,7 @@ class Reassembly:
         if self._payloads[piece.item][0].tell() == piece.size:
             self._announced.popleft()
 
-    async def _fill(self, piece: pb.Piece, content: bytes | memoryview) -> None:
+    async def _fill(self, piece: pb.Piece, content: bytes) -> None:
         if piece.item not in self._payloads:
             if not 0 < piece.size <= PAYLOAD_BYTES_MAX:
                 raise ValueError(f"a piece of a payload of {piece.size} bytes")

@@ -9,15 +9,14 @@ It reads no socket: the poller thread of `grpc.aio` does that for the whole proc
 `grpc.aio` must be open, too.
 
 To support a newer grpcio, add it to `TESTED_RELEASES` and run tests/cluster/transport/, which tests both ways to write.
-To lock it, also change `TUNED_GRPCIO_RELEASE` in fallback.py and the extra `dev` in pyproject.toml, and compare
-the wake-ups.
+To lock it, also change the extra `dev` in pyproject.toml, and compare the wake-ups.
 """
 
 import asyncio
 import importlib
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -35,7 +34,6 @@ _STATUS_CODES = {code.value[0]: code for code in grpc.StatusCode}
 _HEADERS_SENT_TAG, _HEADERS_TAG, _WRITE_TAG, _READ_TAG, _STATUS_TAG, _POLL_END_TAG = range(6)
 """Tags of operations. At most one of each kind is in flight."""
 
-Reply = TypeVar("Reply")
 Headers = Sequence[tuple[str, str | bytes]]
 
 
@@ -161,12 +159,12 @@ class PolledChannel:
         self._channel: Any = channel
         self._calls: list[PolledCall[Any]] = []
 
-    def stream_stream(
+    def stream_stream[Reply](
         self, method: str, response_deserializer: Callable[[bytes], Reply]
     ) -> Callable[..., PolledCall[Reply]]:
         return partial(self._open, method, response_deserializer)
 
-    def _open(
+    def _open[Reply](
         self, method: str, parse: Callable[[bytes], Reply], metadata: Headers = ()
     ) -> PolledCall[Reply]:
         call = PolledCall(self._channel._channel, method, parse, metadata)

@@ -1,7 +1,7 @@
 """Queries between nodes, for the cluster-wide views of the management API.
 
 A query uses the connection of the control lane, which is already authenticated. Responses flow against the direction
-of the envelopes, so no vote waits behind them. An older release has no queries, and counts as down.
+of the envelopes, so no vote waits behind them.
 """
 
 import asyncio

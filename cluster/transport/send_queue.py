@@ -15,13 +15,18 @@ from cluster.raft.rpc import AppendEntries
 from cluster.replication.envelope import (
     BackupReply,
     Envelope,
+    Flows,
+    FlowSubscription,
+    MemoryReport,
     PeerMessage,
     RecordsReply,
+    RecordsRequest,
     RelayFrame,
     RepairReply,
     SnapshotPart,
+    StoredBytes,
+    UsageReport,
 )
-from cluster.transport.legacy import notes
 
 LANE_BYTES_MAX = 64 << 20
 """Bytes that may wait for one peer. Further envelopes are dropped: Raft and the command pipelines send them again."""
@@ -32,7 +37,9 @@ PIGGYBACK_BYTES_MAX = 256 << 10
 ITEM_OVERHEAD_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
 
-BULK_MESSAGE_TYPES = frozenset({RelayFrame, BackupReply, SnapshotPart, RepairReply, *notes.ENCODERS})
+NOTE_TYPES = (RecordsRequest, RecordsReply, Flows, FlowSubscription, StoredBytes, UsageReport, MemoryReport)
+"""What nodes tell each other beside the relay's frames. It shares their lane, and so keeps its order with them."""
+BULK_MESSAGE_TYPES = frozenset({RelayFrame, BackupReply, SnapshotPart, RepairReply, *NOTE_TYPES})
 
 
 class LaneSplit(NamedTuple):

@@ -25,7 +25,7 @@ from cluster.transport.authentication import (
     PeerAuthenticator,
 )
 from cluster.transport.codec import from_bytes
-from cluster.transport.frames import ANNOUNCEMENT_TAG, PIECE_TAG, split
+from cluster.transport.frames import ANNOUNCEMENT_TAG, split
 from cluster.transport.hello import (
     ANY_NODE_ID,
     DISCOVERY,
@@ -81,7 +81,7 @@ class PeerServicer:
         self._receive = receive
         self._on_peer_activity = on_peer_activity
         self._on_query = on_query
-        self._authenticator = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
+        self._authenticator = PeerAuthenticator(identity.secret, identity.node)
         self._peer_log = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
         self._unauthenticated_log = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
         self._stream_counts: dict[int, int] = {}  # node -> number of open streams
@@ -111,7 +111,7 @@ class PeerServicer:
                 if sender not in self._peers or self._boots[sender] != boot:
                     return  # it was removed or replaced, and the reply to its next hello tells it so
                 try:
-                    if raw[:1] not in (ANNOUNCEMENT_TAG, PIECE_TAG):
+                    if raw[:1] != ANNOUNCEMENT_TAG:
                         self._receive(from_bytes(raw, sender, boot, receiver))
                     elif not await self._receive_in_pieces(raw, hello, context):
                         return

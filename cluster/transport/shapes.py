@@ -6,6 +6,7 @@ A class has a shape if each of its fields is a number, bytes, a class with a sha
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import is_dataclass
 from enum import IntEnum
+from functools import partial
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -67,17 +68,35 @@ _REPEATED_KINDS = {
 _PAYLOAD_FIELD_NAMES = ("data", "payload")
 
 
+def checked_row(name: str, width: int, row: tuple[int, ...]) -> tuple[int, ...]:
+    """Raises ValueError."""
+    if len(row) != width:
+        raise ValueError(f"a malformed row of {name}")
+    return row
+
+
+def _wrap(row: tuple[int, ...]) -> tuple[tuple[int, ...]]:
+    return (row,)
+
+
 class ShapeBuilder:
     """Finds shapes.
 
     Args:
         inner: by the name of a field with one or more messages, their class: a named tuple, a dataclass, or `tuple`.
         converters: by the name of a field, its `Field.convert`.
+        row_widths: by the name of a field whose messages are rows of numbers, how many each has.
     """
 
-    def __init__(self, inner: Mapping[str, type], converters: Mapping[str, Callable[[int], Any]]) -> None:
+    def __init__(
+        self,
+        inner: Mapping[str, type],
+        converters: Mapping[str, Callable[[int], Any]],
+        row_widths: Mapping[str, int],
+    ) -> None:
         self._nested_classes = inner
         self._converters = converters
+        self._row_widths = row_widths
 
     def of(self, cls: type, place: Any, names: Sequence[str] | None = None) -> Shape | None:
         """The shape of a class in the protobuf field `place`. `names` are those of its fields, if it is no tuple."""
@@ -97,6 +116,9 @@ class ShapeBuilder:
         # The releases of protobuf have no common attribute that tells this.
         is_repeated = hasattr(getattr(GetMessageClass(message)(), name), "extend")
         kind = (_REPEATED_KINDS if is_repeated else _SINGULAR_KINDS).get(described.type)
+        if kind is Kind.MESSAGES and name in self._row_widths and (row := self.of(tuple, described)):
+            checked = partial(checked_row, name, self._row_widths[name])
+            return Field(name, described.number, kind, row._replace(to_tuple=_wrap, from_tuple=checked))
         if kind in (Kind.MESSAGE, Kind.MESSAGES):
             inner = self.of(self._nested_classes[name], described) if name in self._nested_classes else None
             if inner is not None and is_dataclass(inner.cls):

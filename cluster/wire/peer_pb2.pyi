@@ -31,18 +31,16 @@ class QueryResponse(_message.Message):
     def __init__(self, content: _Optional[bytes] = ...) -> None: ...
 
 class Frame(_message.Message):
-    __slots__ = ("hello", "envelope", "piece", "announcement", "data")
+    __slots__ = ("hello", "envelope", "announcement", "data")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     ENVELOPE_FIELD_NUMBER: _ClassVar[int]
-    PIECE_FIELD_NUMBER: _ClassVar[int]
     ANNOUNCEMENT_FIELD_NUMBER: _ClassVar[int]
     DATA_FIELD_NUMBER: _ClassVar[int]
     hello: Hello
     envelope: Envelope
-    piece: Piece
     announcement: Announcement
     data: _containers.RepeatedScalarFieldContainer[bytes]
-    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., piece: _Optional[_Union[Piece, _Mapping]] = ..., announcement: _Optional[_Union[Announcement, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
+    def __init__(self, hello: _Optional[_Union[Hello, _Mapping]] = ..., envelope: _Optional[_Union[Envelope, _Mapping]] = ..., announcement: _Optional[_Union[Announcement, _Mapping]] = ..., data: _Optional[_Iterable[bytes]] = ...) -> None: ...
 
 class Piece(_message.Message):
     __slots__ = ("item", "size")

@@ -110,7 +110,7 @@ COPY node /opt/warren/src/node
 # Only what a strict umask has left unreadable is changed: a chmod copies the file into this layer.
 RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod a+rX {} + \
     && python -m compileall -q -j 0 /opt/warren/src \
-    && python -P -m node.cli.precompile \
+    && python -P -c "import node.cli.main, node.cli.serve, node.app" \
     && python -P -c "import cryptography.x509, lmdb, node.net.websocket.transport, node.net.websocket.upgrade" \
     && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._digests, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 

@@ -198,14 +198,12 @@ def test_development_cluster_moves_away_from_a_taken_port(operator: Operator, po
             assert_has_grown(operator)
 
 
-@follows("node/cli/dev/command.py: dev")
 def test_development_cluster_of_an_earlier_release_is_started_again(operator: Operator, port: int) -> None:
     operator.variables["PYTHONPATH"] = str(check_out_or_skip("0.3.0", operator.home / "release"))
     with developing(operator, port):
         del operator.variables["PYTHONPATH"]
         leave_message(operator)
-        (dev,) = operator.take(operator.fail("dev --add"), "dev")
-    with developing(operator, port, dev):
+    with developing(operator, port):
         operator.run("dev --add")
         assert_has_grown(operator)
 

@@ -63,18 +63,18 @@ def run_once(
         container.remove(force=True, v=True)
 
 
-def build(client: docker.DockerClient, tag: str, target: str | None = None) -> None:
+def build(client: docker.DockerClient, tag: str, target: str | None = None, tree: Path = ROOT) -> None:
     """Build the image as `make image` does, from a copy of the tree with the authorities of this machine in it."""
     with tempfile.TemporaryDirectory(prefix="warren-image-") as copy:
-        shutil.copy(ROOT / ".dockerignore", copy)
-        for name in re.findall(r"^!(.+)$", (ROOT / ".dockerignore").read_text(), re.MULTILINE):
+        shutil.copy(tree / ".dockerignore", copy)
+        for name in re.findall(r"^!(.+)$", (tree / ".dockerignore").read_text(), re.MULTILINE):
             place = Path(copy, name)
             place.parent.mkdir(parents=True, exist_ok=True)
-            if (ROOT / name).is_dir():
-                shutil.copytree(ROOT / name, place, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
+            if (tree / name).is_dir():
+                shutil.copytree(tree / name, place, ignore=shutil.ignore_patterns("__pycache__", "*.so"))
             else:
-                shutil.copy(ROOT / name, place)
-        shutil.copytree(ROOT / "deploy/docker", Path(copy, "deploy/docker"), dirs_exist_ok=True)
+                shutil.copy(tree / name, place)
+        shutil.copytree(tree / "deploy/docker", Path(copy, "deploy/docker"), dirs_exist_ok=True)
         for file in AUTHORITIES.glob("*.crt"):
             shutil.copy(file, Path(copy, "deploy/docker/trust"))
         try:

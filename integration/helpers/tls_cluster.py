@@ -25,7 +25,7 @@ class TlsCluster(Cluster):
             for purpose in ("tls", "cluster"):
                 lines[f"{purpose}_certificate_file"] = str(certificate)
                 lines[f"{purpose}_key_file"] = str(key)
-                lines[f"{purpose}_authority_file"] = str(self.ca.file)
+                lines[f"{purpose}_ca_file"] = str(self.ca.file)
             with node.file.open("a") as file:
                 file.writelines(f'{name} = "{value}"\n' for name, value in lines.items())
 

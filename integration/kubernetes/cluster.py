@@ -6,8 +6,9 @@ Services, DNS and cuts in the network are real. NetworkPolicies are not enforced
 
 import contextlib
 import json
+import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ from integration.kubernetes.sandbox import Sandbox
 
 Json = dict[str, Any]
 
-IMAGE = "warren:dev"
+IMAGE = os.environ.get("TEST_IMAGE", "warren:dev")
 WAIT_S_MAX = 240
 """For what must happen. It only ends a test that hangs, and says nothing of speed."""
 POLL_S = 0.5
@@ -60,8 +61,10 @@ class Kubernetes:
 
 
 @contextlib.contextmanager
-def running(addresses: Addresses, *, disks: int = 0) -> Iterator[Kubernetes]:
-    """Start a Kubernetes whose machines have IMAGE. Raises Missing if this host cannot.
+def running(
+    addresses: Addresses, *, disks: int = 0, other_images: Sequence[str] = ()
+) -> Iterator[Kubernetes]:
+    """Start a Kubernetes whose machines have IMAGE and the other images. Raises Missing if this host cannot.
 
     With `disks`, it has just so many volumes, and each is a file system of its own.
     """
@@ -71,7 +74,8 @@ def running(addresses: Addresses, *, disks: int = 0) -> Iterator[Kubernetes]:
         network.connect(sandbox, addresses)
         control_plane.start_api_server(sandbox, addresses)
         images.write_pause(sandbox.directory / "pause.tar")
-        images.save(IMAGE, sandbox.directory / "warren.tar")
+        for number, image in enumerate((IMAGE, *other_images)):
+            images.save(image, sandbox.directory / f"warren-{number}.tar")
         volumes = _volumes(sandbox, disks)  # first: a machine sees no mount that is made after its start
         for name in MACHINES:
             machines.start(sandbox, addresses, name)

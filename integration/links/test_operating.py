@@ -73,7 +73,7 @@ def test_blocked_shovel_shows_its_lag_and_its_reason(node: Node, warren: Warren)
 
 
 def test_refused_target_is_named_without_its_password(node: Node, warren: Warren, tmp_path: Path) -> None:
-    (tmp_path / "uri").write_text(f"amqp://u:hush@{HOST}:{node.amqp}\r\n\r\n", "utf-16")
+    (tmp_path / "uri").write_text(f"amqp://u:hush@{HOST}:{node.amqp}\r\n\r\n", "utf-8-sig")
     warren(f"links add-shovel far --from-queue far --to @{tmp_path}/uri")
     assert "link_targets" in await_link(node, "far", state="failed")["reason"]
     assert wait_for(lambda: "link_targets" in node.log(), WAIT_S_MAX)

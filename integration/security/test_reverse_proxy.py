@@ -117,7 +117,7 @@ def test_documented_proxy_passes_large_bodies_and_streams(documented: Proxy) -> 
         "properties": {},
     }
     assert documented.status("POST", "/api/exchanges/%2F/amq.default/publish", "anna", message) == 200
-    with documented.open("GET", "/api/news?ask=%5B%22whoami%22%5D", "anna") as stream:
+    with documented.open("GET", "/api/watch?ask=%5B%22whoami%22%5D", "anna") as stream:
         assert any(b"anna" in line for line in stream)
 
 

@@ -159,7 +159,7 @@ def test_keys_come_from_the_address_of_the_server(tmp_path: Path, signer: Signer
         settings = {
             "oauth_resource_server_id": AUDIENCE,
             "oauth_keys_url": f"https://localhost:{server.server_port}/keys",
-            "oauth_authority_file": str(ca.file),
+            "oauth_ca_file": str(ca.file),
         }
         with Cluster(tmp_path / "cluster", 1, settings) as cluster:
             for _ in range(2):

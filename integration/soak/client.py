@@ -3,7 +3,7 @@
 import socket
 import struct
 from collections import deque
-from typing import Any, TypeVar
+from typing import Any
 
 from integration.soak.tally import CREATED
 from node.message.properties import BasicProperties, encode_header
@@ -14,8 +14,6 @@ TIMEOUT_S = 30.0
 CHANNEL = 1
 _FRAME = struct.Struct(">BHI")
 _METHOD, _HEADER, _BODY = 1, 2, 3
-
-M = TypeVar("M", bound=Method)
 
 
 class Refused(Exception):
@@ -65,7 +63,7 @@ class Client:
         """Send methods in one piece."""
         self._socket.sendall(b"".join(method_frame(channel, method) for method in sent))
 
-    def call(self, method: Method, answer: type[M]) -> M:
+    def call[M: Method](self, method: Method, answer: type[M]) -> M:
         """Send a method and wait for the answer."""
         self.send(method)
         return self.wait(answer)
@@ -87,7 +85,7 @@ class Client:
         for _ in range(body_bytes // 2 // 65_536):
             self._socket.sendall(piece)
 
-    def wait(self, wanted: type[M]) -> M:
+    def wait[M: Method](self, wanted: type[M]) -> M:
         """The next method of this kind; deliveries and confirms before it are counted."""
         while True:
             method = self._read()

@@ -102,7 +102,7 @@ def test_the_line_that_it_prints_starts_a_node_by_hand(dev: Dev) -> None:
                 lambda: (dev.home / "n3/warren.pid").exists() and dev.pid("n3") == node.pid, "not started"
             )
             url = f"127.0.0.1:{dev.base + 1002}"
-            wait_until(lambda: run("status", "--http", url).returncode == 0, "it does not answer")
+            wait_until(lambda: run("status", "--url", url).returncode == 0, "it does not answer")
         finally:
             node.terminate()
             assert node.wait(30) == 0

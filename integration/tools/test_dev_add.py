@@ -100,11 +100,25 @@ def test_a_cluster_of_an_earlier_release_grows(dev: Dev, tmp_path: Path, release
         dev.start("--nodes", str(nodes))
     with dev.channel(1) as channel:
         channel.queue_declare("kept", durable=True)
-    if release in ("0.1.0", "0.3.0"):  # their members are fixed
-        assert "runs an earlier release" in add(dev).stderr
     assert dev.end(signal.SIGTERM) == 0
     dev.start()
     assert [add(dev).stdout.split()[:2] for _ in range(2)] == [["ready", f"n{nodes + i}"] for i in (1, 2)]
     assert all(votes(dev, nodes + 2).values())
     with dev.channel(nodes + 2) as channel:
         channel.queue_declare("kept", passive=True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("options", [(), ("--restart", "n1")], ids=["start", "restart"])
+def test_a_directory_of_release_1_2_with_tls_opens(
+    dev: Dev, tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    """Its files name the CA by keys that are no settings."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", str(check_out_or_skip("1.2.0", tmp_path / "release")))
+        dev.start("--nodes", "1", "--tls")
+    ask(dev, 1, "queues", "declare", "kept")
+    assert dev.end(signal.SIGTERM) == 0
+    assert "tls_authority_file" in (dev.home / "n1/warren.toml").read_text()
+    dev.start("--tls", *options)
+    assert "kept" in ask(dev, 1, "queues")

@@ -152,7 +152,7 @@ def test_bad_usage() -> None:
 def test_nobody_answers_status(ports: list[int]) -> None:
     """`warren status` of a node that is not there."""
     port = ports[0]
-    assert_refused(warren("status", "--http", f"http://{HOST}:{port}"), 1, str(port))
+    assert_refused(warren("status", "--url", f"http://{HOST}:{port}"), 1, str(port))
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""A rolling upgrade under traffic, and the check of what it must keep."""
+"""An upgrade, rolling under traffic or with a stop, and the check of what it must keep."""
 
 import asyncio
 
@@ -6,12 +6,14 @@ import pika
 
 import node as present
 from integration import nothing_lost
-from integration.harness import READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
+from tests.compatibility.releases import check_out_or_skip, program
 
 STEP_MESSAGES = 100
 """So many messages are confirmed in each mix of old and new nodes."""
 KEPT = [b"%d" % number for number in range(20)]
+_SECRET_LINE = f'cluster_secret = "{SECRET}"\n'
 
 
 class RollingUpgrade(nothing_lost.Run):
@@ -39,6 +41,25 @@ class RollingUpgrade(nothing_lost.Run):
     async def _confirm_more(self) -> None:
         wanted = self.history.confirmed + STEP_MESSAGES
         await self._wait(lambda: self.history.confirmed >= wanted, READY_S_MAX, "messages were confirmed")
+
+
+def old_cluster[C: Cluster](cluster: C, release: str) -> C:
+    """Let all nodes begin with the program of a release. The first one knows no secret."""
+    old = program(check_out_or_skip(release, cluster.directory / "release"))
+    for node in cluster.nodes:
+        node.program = old
+        if release == "0.1.0":
+            node.file.write_text(node.file.read_text().replace(_SECRET_LINE, ""))
+    return cluster
+
+
+def start_new(cluster: Cluster, nodes: list[Node]) -> None:
+    """Start nodes that are down with the present program, and wait until they serve."""
+    for node in nodes:
+        node.file.write_text(node.file.read_text().replace(_SECRET_LINE, "") + _SECRET_LINE)
+        node.program = PROGRAM
+        node.start()
+    cluster.wait_ready(nodes)
 
 
 def store(node: Node) -> None:

@@ -4,7 +4,6 @@ import contextlib
 from pathlib import Path
 from urllib.parse import quote
 
-import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
@@ -15,12 +14,11 @@ from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
 
 @not_relayed("the release does not keep its shards on storage nodes")
-@pytest.mark.parametrize("release", ["0.4.0", NEWEST])
-def test_each_release_answers_the_other(tmp_path: Path, release: str) -> None:
-    """0.4.0 spells some queries in ways of its own."""
+def test_each_release_answers_the_other(tmp_path: Path) -> None:
+    """Release 1.2 spells some queries in ways of its own."""
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
-    old.program = program(check_out_or_skip(release, tmp_path / "release"))
+    old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
     names = {node.name for node in cluster.nodes}
     with cluster:
         assert old.status()["version"] != new.status()["version"]

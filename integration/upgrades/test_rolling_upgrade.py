@@ -1,36 +1,28 @@
-"""Nodes are upgraded one by one. What is new works when all run the new program, and the old one is refused then."""
+"""Nodes are upgraded one by one. The version rises when all run the new program, and the old one is refused then."""
 
 from pathlib import Path
 
-import pika.exceptions
 import pytest
 
-from integration.harness import END_S_MAX, PROGRAM, Cluster, Node, wait_for
-from integration.nothing_lost import connected
+from integration.harness import END_S_MAX, PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from node.broker.version import NEWEST
 
 OLD_PROGRAM = (
     "-c",
     """
 import sys
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR
 from node.broker import version
-version.NEWEST = FIRST
+version.NEWEST = FLOOR
 from node.cli.main import main
 sys.exit(main())
 """,
 )
 """This program, but for what later versions brought."""
-NEW_TYPE = "x-rtopic"
-"""Came after that version."""
 
 
-def can_declare_what_is_new(node: Node) -> bool:
-    with connected(node) as channel:
-        try:
-            channel.exchange_declare("new", NEW_TYPE, durable=True)
-        except pika.exceptions.ChannelClosedByBroker:
-            return False
-    return True
+def is_upgraded(node: Node) -> bool:
+    return f"the cluster has reached version {NEWEST:d}:" in node.log()
 
 
 @pytest.mark.long
@@ -41,11 +33,11 @@ def test_upgrade_node_by_node(tmp_path: Path) -> None:
     with cluster:
         first, *_, last = cluster.nodes
         for node in cluster.nodes:
-            assert not can_declare_what_is_new(first)
+            assert not is_upgraded(first)
             node.stop()
             node.program = PROGRAM
             cluster.restart(node)
-        wait_for(lambda: can_declare_what_is_new(first), 20)
+        assert wait_for(lambda: is_upgraded(last), READY_S_MAX)
 
         last.stop()
         last.program = OLD_PROGRAM
@@ -55,4 +47,3 @@ def test_upgrade_node_by_node(tmp_path: Path) -> None:
         assert "install the Warren that ran here before" in last.log().splitlines()[-1]
         last.program = PROGRAM
         cluster.restart(last)
-        assert can_declare_what_is_new(last)

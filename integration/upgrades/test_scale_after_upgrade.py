@@ -13,11 +13,8 @@ from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.traffic import PERSISTENT
 from integration.nothing_lost import connected
 from integration.scaling.load import Load
-from integration.upgrades.rolling import check_upgraded, store
+from integration.upgrades.rolling import check_upgraded, old_cluster, start_new, store
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
-
-BEFORE_SCALING = "0.3.0"
-"""Its members are fixed, and each has every shard."""
 
 
 def upgrade(cluster: Cluster, node: Node) -> list[Node]:
@@ -25,19 +22,6 @@ def upgrade(cluster: Cluster, node: Node) -> list[Node]:
     node.program = PROGRAM
     cluster.restart(node)
     return [node]
-
-
-def change_too_early(cluster: Cluster) -> list[Node]:
-    """The joiner keeps waiting, and gets in by itself when the upgrade is complete."""
-    for arguments, reason in ((("drain", "n2"), "add a node first"), (("replicas", "2"), "release")):
-        refused = cluster["n1"].command(*arguments)
-        print(refused.stderr, end="")
-        assert (refused.returncode, refused.stderr.count("\n")) == (1, 1)
-        assert reason in refused.stderr
-    (joiner,) = cluster.start_joiners()
-    line = "nodes can join once all its members are up and run this release"
-    assert wait_for(lambda: line in joiner.log(), READY_S_MAX), joiner.log()
-    return []
 
 
 def grow(cluster: Cluster) -> list[Node]:
@@ -56,7 +40,6 @@ async def run(cluster: Cluster) -> None:
     async with Load(cluster) as load:
         await load.during("n1 is upgraded", partial(upgrade, cluster, first))
         await load.during("n2 is upgraded", partial(upgrade, cluster, second))
-        await load.during("a join and a drain come too early", partial(change_too_early, cluster))
         await load.during("n3 is upgraded", partial(upgrade, cluster, third))
         await load.during("3 -> 5", partial(grow, cluster))
         await load.cover_new_nodes()
@@ -66,7 +49,7 @@ async def run(cluster: Cluster) -> None:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
-    old = program(check_out_or_skip(BEFORE_SCALING, tmp_path / "release"))
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
     cluster = Cluster(tmp_path)
     for node in cluster.nodes:
         node.program = old
@@ -83,44 +66,28 @@ def copies_per_shard(cluster: Cluster) -> float:
 
 @pytest.mark.long
 @pytest.mark.timeout(600)
-def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path) -> None:
-    old = program(check_out_or_skip(BEFORE_SCALING, tmp_path / "release"))
-    cluster = Cluster(tmp_path, 5)
-    for node in cluster.nodes:
-        node.program = old
-
-    def upgrade_and_shed(node: Node) -> list[Node]:
-        upgrade(cluster, node)
+@pytest.mark.parametrize("release", ["0.1.0", "0.3.0"])
+def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path, release: str) -> None:
+    """In these releases the members are fixed, and each has every shard. The first copies go while a node is away."""
+    with old_cluster(Cluster(tmp_path, 5), release) as cluster:
+        *present, missing = cluster.nodes
+        store(present[0])
+        assert [node.stop() for node in cluster.nodes] == [0] * 5
+        start_new(cluster, present)
+        assert wait_for(lambda: any(node.metric("warren_shards_held") < 16 for node in present), READY_S_MAX)
+        start_new(cluster, [missing])
         assert wait_for(lambda: copies_per_shard(cluster) == 3, READY_S_MAX, every_s=0.5)
         cluster.wait_settled()
-        return [node]
-
-    async def run_upgrade() -> None:
-        *first, last = cluster.nodes
-        async with Load(cluster) as load:
-            for node in first:
-                await load.during(f"{node.name} is upgraded", partial(upgrade, cluster, node))
-            assert first[0].metric("warren_shards_held") == 16
-            await load.during("the last node is upgraded, and all shed", partial(upgrade_and_shed, last))
-
-    with cluster:
-        store(cluster.nodes[0])
-        asyncio.run(run_upgrade())
         check_upgraded(cluster)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("old_names", [("n1", "n2"), ("n3",)], ids=["old sender", "old receiver"])
-@pytest.mark.parametrize("release", [BEFORE_SCALING, NEWEST])
-def test_snapshots_pass_between_the_releases(
-    tmp_path: Path, release: str, old_names: tuple[str, ...]
-) -> None:
+def test_snapshots_pass_between_the_releases(tmp_path: Path, old_names: tuple[str, ...]) -> None:
     """The limit of the new side slows the transfer down. One shard has all queues, and so all ids and offsets."""
-    old = program(check_out_or_skip(release, tmp_path / "release"))
+    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
     cluster = Cluster(tmp_path, settings={"shards": 1})
-    has_records = release not in released_records.RELEASES_WITHOUT
-    if has_records:
-        open_stream_ports(cluster)
+    open_stream_ports(cluster)
     for node in cluster.nodes:
         if node.name in old_names:
             node.program = old
@@ -130,8 +97,7 @@ def test_snapshots_pass_between_the_releases(
     with cluster:
         first, _, late = cluster.nodes
         late.kill()
-        if has_records:
-            released_records.leave(first, 0)
+        released_records.leave(first, 0)
         with connected(first) as channel:
             channel.queue_declare("backlog", durable=True)
             channel.confirm_delivery()
@@ -144,5 +110,4 @@ def test_snapshots_pass_between_the_releases(
         assert late.metric("warren_snapshots_installed_total") == 1
         with connected(late) as channel:
             assert channel.take("backlog", len(bodies), within_s=READY_S_MAX) == bodies
-        if has_records:
-            released_records.check(late, 1)
+        released_records.check(late, 1)

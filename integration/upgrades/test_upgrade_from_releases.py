@@ -2,101 +2,151 @@
 
 import asyncio
 import contextlib
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 import node as present
+from cluster.replication.version import FLOOR, OLDER_RELEASE_TEXT
 from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
-from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.harness import PROGRAM, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
 from integration.mqtt.cluster import MqttCluster, port
-from integration.upgrades.rolling import RollingUpgrade, check_upgraded, store
-from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, program
+from integration.nothing_lost import connected
+from integration.upgrades.rolling import KEPT, RollingUpgrade, check_upgraded, old_cluster, start_new, store
+from node.broker import version
+from tests.compatibility.releases import NEWEST, RELEASES
 
+pytestmark = [pytest.mark.timeout(300), not_relayed("the release does not keep its shards on storage nodes")]
 SHOVEL = {"src-uri": "amqp://", "src-queue": "kept", "dest-uri": "amqp://", "dest-queue": "elsewhere"}
 """Releases up to 0.4.0 store it without effect. It must not start by itself."""
+PARTS = (released_records, released_task_queues, released_ids)
+BEFORE_FLOOR = list(RELEASES)[-2]
+QUICK = (BEFORE_FLOOR, "killed")
+STOPS = [
+    pytest.param(release, end, marks=() if (release, end) == QUICK else pytest.mark.long)
+    for release in RELEASES
+    for end in ("stopped", "killed")
+]
+
+
+def cluster_of(release: str, directory: Path) -> Cluster:
+    cluster = Cluster(directory) if release in released_mqtt.RELEASES_WITHOUT else MqttCluster(directory)
+    if release not in released_records.RELEASES_WITHOUT:
+        open_stream_ports(cluster)
+    return old_cluster(cluster, release)
+
+
+@contextlib.contextmanager
+def filled(cluster: Cluster, release: str) -> Iterator[None]:
+    """Leave all that the release can store. Some clients stay connected meanwhile."""
+    first = cluster.nodes[0]
+    assert first.status()["version"] != present.__version__
+    store(first)
+    for part in PARTS:
+        if release not in part.RELEASES_WITHOUT:
+            part.leave(first, 0)
+    with contextlib.ExitStack() as stack:
+        if release not in released_mqtt.RELEASES_WITHOUT:
+            stack.enter_context(released_mqtt.leave([port(node) for node in cluster.nodes], [0]))
+        if release not in released_streams.RELEASES_WITHOUT:
+            stack.enter_context(released_streams.leave(first, 0))
+        elif release != "0.1.0":  # it has no HTTP API
+            first.api("PUT", "parameters/shovel/%2F/old", {"value": SHOVEL})
+        yield
 
 
 def link_states(node: Node) -> list[str]:
     return sorted(row["state"] for row in node.api("GET", "links"))
 
 
-@pytest.mark.timeout(300)
-@not_relayed("the release does not keep its shards on storage nodes")
-@pytest.mark.parametrize(
-    "release", [*(pytest.param(each, marks=pytest.mark.long) for each in list(RELEASES)[1:-1]), NEWEST]
-)
-def test_rolling_upgrade_from_a_release(tmp_path: Path, release: str) -> None:
-    """The first node goes back to the release once. integration/helpers/history.py says what is checked of each
-    message.
-    """
-    old = program(check_out_or_skip(release, tmp_path / "release"))
-    has_mqtt = release not in released_mqtt.RELEASES_WITHOUT
+def check(cluster: Cluster, release: str) -> None:
+    first, _, third = cluster.nodes
     has_links = release not in released_streams.RELEASES_WITHOUT
-    has_records = release not in released_records.RELEASES_WITHOUT
-    has_task_queues = release not in released_task_queues.RELEASES_WITHOUT
-    has_ids = release not in released_ids.RELEASES_WITHOUT
-    cluster = MqttCluster(tmp_path) if has_mqtt else Cluster(tmp_path)
-    if has_records:
-        open_stream_ports(cluster)
-    first, second, third = cluster.nodes
-    mqtt_ports = [port(node) for node in cluster.nodes]
-    for node in cluster.nodes:
-        node.program = old
-    with cluster:
-        assert first.status()["version"] != present.__version__
-        store(first)
-        if has_records:
-            released_records.leave(first, 0)
-        if has_task_queues:
-            released_task_queues.leave(first, 0)
-        if has_ids:
-            released_ids.leave(first, 0)
-        steps = [(first, PROGRAM), (second, PROGRAM), (first, old), (third, PROGRAM), (first, PROGRAM)]
-        with contextlib.ExitStack() as stack:
-            if has_mqtt:
-                stack.enter_context(released_mqtt.leave(mqtt_ports, [0]))
-            if has_links:
-                stack.enter_context(released_streams.leave(first, 0))
-            else:
-                first.api("PUT", "parameters/shovel/%2F/old", {"value": SHOVEL})
+    states = ["paused", "running", "running"] if has_links else [] if release == "0.1.0" else ["paused"]
+    assert wait_for(lambda: link_states(first) == states, READY_S_MAX)
+    check_upgraded(cluster)
+    if has_links:
+        released_streams.check(third, 1)
+    elif states:
+        first.api("DELETE", "links/%2F/shovel/old/pause")
+        assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
+    if release not in released_mqtt.RELEASES_WITHOUT:
+        released_mqtt.check([port(node) for node in cluster.nodes], [0])
+    for part in PARTS:
+        if release not in part.RELEASES_WITHOUT:
+            part.check(third, 1)
+
+
+def is_told_of_older_release(node: Node) -> bool:
+    return wait_for(lambda: OLDER_RELEASE_TEXT in node.log(), READY_S_MAX)
+
+
+def has_reached(node: Node, number: int) -> bool:
+    return f"the cluster has reached version {number:d}:" in node.log()
+
+
+def test_rolling_upgrade_from_the_last_release(tmp_path: Path) -> None:
+    """The first node goes back once. integration/helpers/history.py says what is checked of each message."""
+    with cluster_of(NEWEST, tmp_path) as cluster:
+        first, second, third = cluster.nodes
+        steps = [
+            (first, PROGRAM),
+            (second, PROGRAM),
+            (first, first.program),
+            (third, PROGRAM),
+            (first, PROGRAM),
+        ]
+        with filled(cluster, NEWEST):
             result = asyncio.run(RollingUpgrade(cluster, steps).main())
         print(result.line())
         assert result.errors == []
-        states = ["paused", "running", "running"] if has_links else ["paused"]
-        assert wait_for(lambda: link_states(first) == states, READY_S_MAX)
-        check_upgraded(cluster)
-        if has_links:
-            released_streams.check(third, 1)
+        check(cluster, NEWEST)
+
+
+@pytest.mark.parametrize(("release", "end"), STOPS)
+def test_cluster_comes_up_without_a_node_that_returns_later(tmp_path: Path, release: str, end: str) -> None:
+    """That node first tries its old program."""
+    with cluster_of(release, tmp_path) as cluster:
+        first, second, missing = cluster.nodes
+        with filled(cluster, release):
+            for node in cluster.nodes:
+                node.kill() if end == "killed" else node.stop()
+        start_new(cluster, [first, second])
+        with connected(second) as channel:
+            assert channel.queue_declare("kept", passive=True).method.message_count == len(KEPT)
+            channel.queue_declare("new", durable=True, arguments={"x-queue-type": "stream"})
+        assert wait_for(lambda: has_reached(first, FLOOR), READY_S_MAX)
+
+        missing.start()
+        if release == NEWEST:
+            cluster.wait_ready()
         else:
-            first.api("DELETE", "links/%2F/shovel/old/pause")
-            assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
-        if has_mqtt:
-            released_mqtt.check(mqtt_ports, [0])
-        if has_records:
-            released_records.check(third, 1)
-        if has_task_queues:
-            released_task_queues.check(third, 1)
-        if has_ids:
-            released_ids.check(third, 1)
+            assert is_told_of_older_release(first), first.log()
+            assert release == "0.1.0" or is_told_of_older_release(missing)
+        missing.kill()
+        assert not has_reached(first, version.NEWEST)
+
+        start_new(cluster, [missing])
+        assert wait_for(lambda: has_reached(missing, version.NEWEST), READY_S_MAX)
+        check(cluster, release)
 
 
-@not_relayed("the release has no relay")
-def test_nodes_of_the_first_release_restart_together_with_a_secret(tmp_path: Path) -> None:
-    old = program(check_out_or_skip("0.1.0", tmp_path / "release"))
-    cluster = Cluster(tmp_path, settings={"cluster_secret": None, "rejoin": False})
-    for node in cluster.nodes:
-        node.program = old
-    with cluster:
-        assert cluster.nodes[0].status()["version"] == "0.1.0"
-        store(cluster.nodes[0])
-        assert [node.stop() for node in cluster.nodes] == [0, 0, 0]
-        for node in cluster.nodes:
-            node.file.write_text(f'{node.file.read_text()}cluster_secret = "{SECRET}"\n')
-            node.program = PROGRAM
-            node.start()
-        cluster.wait_ready()
-        check_upgraded(cluster)
-        assert cluster.nodes[0].log().count("rejoin has no effect any more") == 1
+def test_node_that_skips_the_last_release_changes_nothing_and_can_go_back(tmp_path: Path) -> None:
+    """Nor does a new node join such a cluster."""
+    with old_cluster(Cluster(tmp_path), BEFORE_FLOOR) as cluster:
+        first, *_, early = cluster.nodes
+        store(first)
+        (joiner,) = cluster.start_joiners()
+        assert is_told_of_older_release(joiner), joiner.log()
+        assert [early.stop(), joiner.stop()] == [0, 0]
+        early.program = PROGRAM
+        early.start()
+        assert is_told_of_older_release(early) and is_told_of_older_release(first)
+        assert early.stop() == 0
+        early.program = first.program
+        cluster.restart(early)
+        with connected(early) as channel:
+            assert channel.take("kept", len(KEPT), within_s=READY_S_MAX) == KEPT

@@ -27,10 +27,10 @@ def load_client_tls(
             with as_memory_file(b"\n".join([read_pem(each) for each in (certificate, key) if each])) as path:
                 context.load_cert_chain(path, password="")  # without one, OpenSSL would prompt
     except ssl.SSLError:
-        needs = (
-            "certificates" if setting == "ca_file" else "a certificate whose key is there without a password"
-        )
-        raise ConfigError(f"{spell(setting)}: must have {needs}, in PEM") from None
+        if setting == "ca_file":
+            raise ConfigError(f"{spell(setting)}: {ca} must have certificates, in PEM") from None
+        needs = "a certificate whose key is there without a password"
+        raise ConfigError(f"{spell(setting)}: {certificate} must have {needs}, in PEM") from None
     except TextError as error:
         raise ConfigError(f"{spell(setting)}: {error}") from None
     return context

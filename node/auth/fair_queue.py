@@ -3,9 +3,7 @@
 import asyncio
 from collections import Counter, deque
 from collections.abc import Callable, Coroutine
-from typing import Any, Final, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final, NamedTuple
 
 WAITING_MAX: Final = 20_000
 """The weight of all waiting checks. Half of it is kept for addresses that have none waiting."""

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
 
-from cluster.replication.version import UNRELEASED
+from cluster.replication.version import DEV_BACKUP_VERSIONS
 from node.backup.errors import BackupError, DamagedBackup
 
 FORMAT = 2
@@ -78,7 +78,7 @@ class Group(_Frozen):
     index: NonNegativeInt
     term: NonNegativeInt
     ts: int
-    version: Annotated[NonNegativeInt, AfterValidator(lambda number: UNRELEASED.get(number, number))]
+    version: Annotated[NonNegativeInt, AfterValidator(lambda number: DEV_BACKUP_VERSIONS.get(number, number))]
     incarnation: NonNegativeInt = 0
     messages: NonNegativeInt
     rows: tuple[Part, ...]

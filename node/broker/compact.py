@@ -1,9 +1,7 @@
 """Small forms of the sets and texts that each of very many queues, bindings and subscriptions has."""
 
 from functools import lru_cache
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 type SmallSet[T] = tuple[T, ...] | dict[T, None]
 """Distinct items in the order of their arrival. Most have one, and a tuple holds that in a fifth of a dict's memory."""

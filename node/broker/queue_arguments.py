@@ -12,6 +12,7 @@ from enum import Enum, IntEnum, auto
 from functools import cache, cached_property, lru_cache
 from typing import Any, Literal, NamedTuple
 
+from cluster.replication.version import FLOOR
 from node.broker.argument_tables import (
     CACHED_BYTES_MAX,
     CACHED_TABLES_MAX,
@@ -23,7 +24,7 @@ from node.broker.argument_tables import (
 )
 from node.broker.attempts import FAILURES_MASK, RETURNS_MASK
 from node.broker.priorities import FIRST_LOW_LANE
-from node.broker.version import NEWEST, Behaviour, Capability
+from node.broker.version import NEWEST, Behaviour
 from node.errors import AmqpError
 from node.message.field_types import type_name
 from node.units import has_unit, parse_duration_ms, parse_rate
@@ -534,9 +535,7 @@ def known_arguments(version: int) -> Mapping[str, QueueArgument]:
 def version_needed_for(arguments: Mapping[str, Any]) -> Behaviour:
     """The version from which a policy or an online change may have these arguments."""
     since = [QUEUE_ARGUMENTS[name].since for name in arguments if name in QUEUE_ARGUMENTS]
-    if arguments.get("x-order-by") == BY_GROUP_ID:
-        since.append(Capability.GROUP_ID_KEYS)
-    return Behaviour(max([Capability.POLICIES, *since]))
+    return Behaviour(max([FLOOR, *since]))
 
 
 # --- what the arguments mean -------------------------------------------------------------------------

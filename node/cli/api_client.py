@@ -26,7 +26,7 @@ from node.cli.http_client import (
 from node.cli.output import print_note, print_warnings
 from node.cli.same_cluster import SameCluster
 from node.cli.waiting import send_and_wait
-from node.config.textfile import SecretFile, TextError, read_secret_file
+from node.config.textfile import TextError, read_secret_file
 from node.fatal_errors import ConfigError
 
 DEFAULT_URL = "http://127.0.0.1:15672"
@@ -67,7 +67,7 @@ _LACKING: Mapping[tuple[str, ...], str] = {("dump",): "cannot dump", ("loads",):
 _EXCEPTION_BY_STATUS = {404: NotFound, 502: Unavailable, 503: Unavailable, 504: Unavailable}
 
 
-def _default_login() -> tuple[str, SecretFile]:
+def _default_login() -> tuple[str, str]:
     """Name and password of the default user, if the settings of the node are variables here, as in its container."""
     user = os.environ.get("WARREN_DEFAULT_USER", os.environ.get("RABBITMQ_DEFAULT_USER") or "guest")
     for variable in ("WARREN_DEFAULT_PASSWORD", "RABBITMQ_DEFAULT_PASS"):
@@ -79,10 +79,10 @@ def _default_login() -> tuple[str, SecretFile]:
                     raise ConfigError(f"{variable}_FILE: {error}") from None
                 # It may be meant for another program.
                 print_note(f"{variable}_FILE is not used: {error}")
-                return os.environ.get("WARREN_DEFAULT_USER", "guest"), SecretFile("guest", None)
+                return os.environ.get("WARREN_DEFAULT_USER", "guest"), "guest"
         if variable in os.environ and (os.environ[variable] or variable.startswith("WARREN_")):
-            return user, SecretFile(os.environ[variable], None)
-    return user, SecretFile("guest", None)
+            return user, os.environ[variable]
+    return user, "guest"
 
 
 def locate(url: str | Context | None) -> Target | None:
@@ -128,12 +128,10 @@ class ApiClient:
         target = given or Target.parse(DEFAULT_URL, URL_VARIABLE)
         self.context = url if isinstance(url, Context) else None
         self.same_cluster = SameCluster.of(url)
-        self._former_password: str | None = None
         if target.user is None:
             # Another machine must not learn the password of this one.
-            user, password = ("guest", SecretFile("guest", None)) if given else _default_login()
-            target = target._replace(user=user, password=password.text)
-            self._former_password = password.former
+            user, password = ("guest", "guest") if given else _default_login()
+            target = target._replace(user=user, password=password)
         self.target = target
         self.timeout_s = timeout_s
         self.is_patient = is_patient
@@ -185,7 +183,7 @@ class ApiClient:
         return self._parse(response, method, path) if response.body else None
 
     def change_with_effects(self, method: str, *path: str, body: object = None) -> Any:
-        """Returns what `preview` does. A node before release 1.2 has only warnings, which this prints."""
+        """Returns what `preview` does. RabbitMQ tells no effects, and then the result is empty."""
         response = self._request(method, path, body=body, query={"effects": "true"})
         if response.status == 200 and response.body:
             return self._parse(response, method, path)
@@ -238,10 +236,6 @@ class ApiClient:
         else:
             request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
         response = send(self.target, request, timeout_s=self.timeout_s)
-        if self._former_password is not None and _is_failed_login(response):
-            # An earlier release may have bootstrapped the cluster, and stored the password with its byte order mark.
-            self.target, self._former_password = self.target._replace(password=self._former_password), None
-            return self._request(method, path, body=body, query=query, headers=headers)
         if response.status >= 300:
             self._raise_error(response, method, path)
         return response

@@ -65,12 +65,11 @@ def add_command(
     return parser
 
 
-def add_cluster_options(parser: argparse.ArgumentParser, *url_aliases: str) -> None:
+def add_cluster_options(parser: argparse.ArgumentParser) -> None:
     """Add --url and --context. The command gets the outcome of `choose_cluster` as `options.url`."""
     # A default here would hide what stands before the last word: `warren queues --vhost shop list`.
     parser.add_argument(
         "--url",
-        *url_aliases,
         default=argparse.SUPPRESS,
         help=f"any node, as http://user:password@host:port (default: {URL_VARIABLE}, a context, then this machine)",
     )

@@ -24,6 +24,7 @@ from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note, show_json, show_list
 from node.cli.progress_line import ProgressLine
 from node.fatal_errors import ConfigError
+from node.units import format_size
 
 COLUMNS = {
     "ID": "id",
@@ -259,11 +260,6 @@ def warn_of_lost_entries(manifest: Manifest) -> None:
 
 def _kind(manifest: Manifest) -> str:
     return "incremental" if manifest.is_incremental else "full"
-
-
-def format_size(size_bytes: int) -> str:
-    power = min(3, max(1, (size_bytes.bit_length() - 1) // 10))
-    return f"{size_bytes / 1024**power:.1f} {' KMG'[power]}iB"
 
 
 class ApiSource:

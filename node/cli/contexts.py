@@ -47,9 +47,7 @@ class Context(NamedTuple):
         spell = spell or (lambda field: f"context {self.name}: {field}")
         where = Target.parse(self.url, spell("url")).where
         try:
-            password = (
-                read_secret_file(Path(self.password_file)).text if self.password_file else self.password
-            )
+            password = read_secret_file(Path(self.password_file)) if self.password_file else self.password
         except TextError as error:
             raise ConfigError(f"{spell('password_file')}: {error}") from None
         return Target(where, self.user or None, password, self._load_tls(spell))

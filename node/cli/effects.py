@@ -13,7 +13,7 @@ LINES_MAX: Final = 10
 
 
 def describe_ignored_arguments(queue: Item) -> list[str]:
-    """A sentence for each argument of a queue that does nothing. Nodes before release 1.2 name none."""
+    """A sentence for each argument of a queue that does nothing. RabbitMQ names none."""
     return [
         f"the argument {each['name']} has no effect: {each['reason']}"
         for each in queue.get("ignored_arguments", ())
@@ -21,7 +21,7 @@ def describe_ignored_arguments(queue: Item) -> list[str]:
 
 
 def print_effects(outcome: Item, cluster: SameCluster, *, is_preview: bool) -> None:
-    """Which settings change where, and what overrides the rest. Nodes before release 1.2 tell neither."""
+    """Which settings change where, and what overrides the rest. RabbitMQ tells neither."""
     if "changed" in outcome and not outcome["changed"]:
         why = "" if outcome["matched"] else ": it matches no queue or exchange"
         print_note(f"no setting in force {'would change' if is_preview else 'has changed'}{why}")

@@ -7,12 +7,10 @@ import contextlib
 import http.client
 import json
 import ssl
-import urllib.error
 import urllib.parse
-import urllib.request
 from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
-from typing import IO, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from node.fatal_errors import ConfigError
 from node.system.tls_client import verifying_context
@@ -96,7 +94,7 @@ def send_request(target: Target, request: Request, *, timeout_s: float) -> Respo
 
     Raises:
         Unavailable: no response, or none in HTTP.
-        RequestError: a redirect that it does not follow.
+        RequestError: a redirect.
     """
     with open_request(target, request, timeout_s=timeout_s) as response:
         return Response(response.status, response.read(), response.headers.get_all("Warren-Warning", ()))
@@ -105,81 +103,36 @@ def send_request(target: Target, request: Request, *, timeout_s: float) -> Respo
 @contextlib.contextmanager
 def open_request(target: Target, request: Request, *, timeout_s: float) -> Iterator[http.client.HTTPResponse]:
     """As `send_request`, but the caller reads the body."""
-    prepared = urllib.request.Request(  # noqa: S310  # `Target.parse` checks the scheme
-        f"{target.where}{request.path}", request.body, dict(request.headers), method=request.method
-    )
-    prepared.add_header("Prefer", "handling=lenient")  # the commands show which shards are out of reach
+    # Lenient, because the commands show which shards are out of reach.
+    headers = {"User-Agent": "warren", "Connection": "close", "Prefer": "handling=lenient", **request.headers}
     if target.user is not None:
         login = f"{target.user}:{target.password}".encode()
-        prepared.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
-    # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
-    opener = urllib.request.build_opener(
-        urllib.request.ProxyHandler({}), _SafeRedirectHandler(target), _VerifyingHttpsHandler(target.tls)
-    )
+        headers["Authorization"] = f"Basic {b64encode(login).decode()}"
     try:
-        try:
-            response = opener.open(prepared, timeout=timeout_s)
-        except urllib.error.HTTPError as error:
-            response = error
-        with response:
-            if response.status == 401 and _origin(response.url) != _origin(target.where):
-                raise _redirect_error(target.where, response.url)
-            yield response
+        with contextlib.closing(_connection_to(target, timeout_s)) as connection:
+            connection.request(request.method, request.path, request.body, headers)
+            with connection.getresponse() as response:
+                if 300 <= response.status < 400 and (location := response.headers.get("Location")):
+                    raise _redirect_error(target, request, location)
+                yield response
     except (OSError, ValueError, http.client.HTTPException) as error:
         # The text may come from another program on that port, and end with a line feed.
-        reason = str(getattr(error, "reason", error)).strip()
-        raise Unavailable(f"no node answers at {target.where}: {reason}") from error
+        raise Unavailable(f"no node answers at {target.where}: {str(error).strip()}") from error
 
 
-class _VerifyingHttpsHandler(urllib.request.HTTPSHandler):
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
-        super().__init__(context=tls)
-        self._tls = tls
-
-    def https_open(self, req: urllib.request.Request) -> http.client.HTTPResponse:
-        return self.do_open(http.client.HTTPSConnection, req, context=self._tls or verifying_context())
-
-
-class _SafeRedirectHandler(urllib.request.HTTPRedirectHandler):
-    """Follows a redirect only for reading, and keeps the password from every other scheme, host and port.
-
-    urllib would repeat a POST as a GET, whose success would pass for that of the change. A target with TLS files of its
-    own is never left, because a client certificate is a login too.
-    """
-
-    def __init__(self, target: Target) -> None:
-        self._only_origin = None if target.tls is None else _origin(target.where)
-
-    def redirect_request(  # noqa: PLR0917 - urllib's signature
-        self,
-        req: urllib.request.Request,
-        fp: IO[bytes],
-        code: int,
-        msg: str,
-        headers: http.client.HTTPMessage,
-        newurl: str,
-    ) -> urllib.request.Request | None:
-        is_allowed = _origin(newurl)[0] in ("http", "https") and self._only_origin in (None, _origin(newurl))
-        if req.get_method() != "GET" or not is_allowed:
-            fp.close()
-            raise _redirect_error(req.full_url, newurl)
-        request = super().redirect_request(req, fp, code, msg, headers, newurl)
-        login = req.get_header("Authorization")
-        if request is not None and login is not None and _origin(newurl) == _origin(req.full_url):
-            request.add_unredirected_header("Authorization", login)
-        return request
+def _connection_to(target: Target, timeout_s: float) -> http.client.HTTPConnection:
+    """It is direct: a proxy of the environment would get the requests for 127.0.0.1."""
+    scheme, _, address = urllib.parse.unquote(target.where).partition("://")
+    if scheme == "http":
+        return http.client.HTTPConnection(address, timeout=timeout_s)
+    return http.client.HTTPSConnection(address, timeout=timeout_s, context=target.tls or verifying_context())
 
 
-def _origin(url: str) -> tuple[str, str]:
-    """The scheme, and the host with its port."""
-    parts = urllib.parse.urlsplit(url)
-    default_port = ":443" if parts.scheme == "https" else ":80"
-    return parts.scheme, parts.netloc.rpartition("@")[2].lower().removesuffix(default_port)
-
-
-def _redirect_error(url: str, new_url: str) -> RequestError:
-    old, new = ["://".join(_origin(each)) for each in (url, new_url)]
+def _redirect_error(target: Target, request: Request, location: str) -> RequestError:
+    """The line leaves out a login and a query, which may hold a token."""
+    new = urllib.parse.urlsplit(urllib.parse.urljoin(f"{target.where}{request.path}", location))
+    shown = f"{new.scheme}://{new.netloc.rpartition('@')[2]}{new.path}"
     return RequestError(
-        f"{old} redirects to {new}, and no password or change is sent along a redirect: "
+        f"{target.where} redirects to {shown!r}, and no redirect is followed: "
         "if you trust that address, give it as the URL"
     )

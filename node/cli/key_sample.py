@@ -3,7 +3,6 @@
 import argparse
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.http_client import NotFound, RequestError
 from node.cli.output import Item, format_count, print_note, show_json, show_list
 
 _COLUMNS = {"KEY": "key", "SHARE": "share", "SAMPLED": "sampled", "ESTIMATE": "messages_estimated"}
@@ -11,14 +10,7 @@ _COLUMNS = {"KEY": "key", "SHARE": "share", "SAMPLED": "sampled", "ESTIMATE": "m
 
 def show_sample(api: ApiClient, options: argparse.Namespace) -> None:
     query = without_unset({"by": options.by, "size": options.sample, "count": options.count})
-    path = ("queues", options.vhost or "/", options.queue)
-    try:
-        sample = api.get(*path, "keys", "sample", **query)
-    except NotFound:
-        api.get(*path)  # raises it again if the queue is what is missing
-        raise RequestError(
-            f"the node at {api.target.where} cannot take samples: ask one of release 1.2 or later"
-        ) from None
+    sample = api.get("queues", options.vhost or "/", options.queue, "keys", "sample", **query)
     if options.json:
         show_json(sample)
         return

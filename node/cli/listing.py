@@ -7,7 +7,7 @@ from node.cli.api_client import ApiClient
 from node.cli.output import Item, show_json, show_list
 
 _COLUMNS_HIDDEN_IF_EMPTY = {"messages_delayed", "held_by"}
-"""Columns that release 1.0 lacked. Scripts take the last column, so these appear only when a row has a value."""
+"""Scripts take the last column, so these appear only when a row has a value."""
 
 
 def list_entities(

@@ -22,8 +22,8 @@ _PHRASE_BY_REASON = {
 
 
 def moves_of(cluster: Item) -> list[Item]:
-    """Of replicas and of queues. Release 1.0 lists none of queues."""
-    return [*cluster["moves"], *cluster.get("queue_moves", ())]
+    """Of replicas and of queues."""
+    return [*cluster["moves"], *cluster["queue_moves"]]
 
 
 def describe_move(move: Item, *, has_bar: bool = False) -> str:

@@ -28,7 +28,7 @@ _HOLD_REASONS: Final = {
 
 
 def summarize_queue(queue: Item) -> str:
-    """A queue that is out of reach has no numbers, and a node of an older release lacks some fields."""
+    """A queue that is out of reach has no numbers, and RabbitMQ lacks some fields."""
     traits = [word for word in ("durable", "exclusive", "auto_delete") if queue.get(word)]
     kind = "Stream" if queue["type"] == "stream" else "Queue"
     title = f"{kind} {queue['name']} in {queue['vhost']}: {', '.join([queue['state'], *traits]).replace('_', '-')}"
@@ -111,7 +111,7 @@ def _placement(queue: Item) -> Iterator[Line]:
 
 def _settings(queue: Item) -> Iterator[Line]:
     """`settings` has its keys without `x-`, so an ignored argument can hide there behind one in force."""
-    settings, ignored = queue.get("settings", {}), queue.get("ignored_arguments")
+    settings, ignored = queue.get("settings", {}), queue.get("ignored_arguments", ())
     in_force = {key: each for key, each in settings.items() if "no_effect" not in each}
     if not in_force:
         yield "Settings", "none"
@@ -120,10 +120,10 @@ def _settings(queue: Item) -> Iterator[Line]:
             "Settings",
             f"{key} = {spell_argument(key, each['value']) or _as_written(each['value'])} ({_source(each)})",
         )
-    for each in ignored or ():
+    for each in ignored:
         yield "No effect", f"{each['name']} = {_as_written(each['value'])}: {each['reason']}"
     for key, each in settings.items():
-        if "no_effect" in each and (ignored is None or each["policy"] is not None):
+        if "no_effect" in each and each["policy"] is not None:
             yield "No effect", f"{key} = {_as_written(each['value'])} ({_source(each)}): {each['no_effect']}"
 
 

@@ -33,8 +33,8 @@ def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
     )
     parser.add_argument(
         "--state",
-        choices=("ready", "unacked", "delayed", "held", *more_states),
-        help="only messages in this state; held is the old name of unacked",
+        choices=("ready", "unacked", "delayed", *more_states),
+        help="only messages in this state",
     )
     parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
     exchange = parser.add_argument(
@@ -67,7 +67,7 @@ def filters_of(options: argparse.Namespace) -> dict[str, Any]:
     """The filters that the user has set, as parameters of the API. Several headers are a list."""
     headers = options.header or [None]
     filters = {
-        "state": "held" if options.state == "unacked" else options.state,  # nodes of all releases know "held"
+        "state": options.state,
         "routing_key": options.key,
         "exchange": options.exchange,
         "header": headers if headers[1:] else headers[0],

@@ -11,9 +11,7 @@ from node.config.settings import ENV_PREFIX, Config
 from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
-from node.system.generated_code import cached_code
 from node.system.platforms import require_linux
-from node.system.tls_client import without_system_cas
 
 COMMON_SETTINGS = (
     "name", "cluster_name", "data", "amqp", "http", "cluster", "peers", "seeds", "cluster_secret_file", "log_level",
@@ -76,7 +74,6 @@ def _serve(options: argparse.Namespace) -> int:
         return supervise(config)
     gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
     # Imported here, so that `warren --help` and a supervisor do not load gRPC, LMDB and the broker.
-    with cached_code(), without_system_cas():
-        from node.app import run
+    from node.app import run
 
     return run(config, lambda: _load_config(options), orders)

@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 from node.cli.arguments import allow_empty, allow_override
 from node.config.sections import settings_by_section
-from node.config.settings import ALIASES, RETIRED, SECRETS, Config, setting_names
+from node.config.settings import SECRETS, Config, setting_names
 
 _HELP_OPTION = "--help-settings"
 _INDENT = "  "
@@ -56,9 +56,7 @@ def _sections() -> _Sections:
             texts[name] = f"{field.description}{default}"
             if name in SECRETS:
                 texts[f"{name}_file"] = f"file that holds {name}"
-    former = {alias: f"old name of {name}" for alias, name in ALIASES.items()}
-    former |= {name: f"has no effect any more: {reason}" for name, reason in RETIRED.items()}
-    return sections | {"Former settings": former}
+    return sections
 
 
 def _flag(name: str) -> str:

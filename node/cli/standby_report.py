@@ -3,6 +3,7 @@
 from node.cli.output import Item, format_count
 from node.cli.times import format_local_time, format_span
 from node.command_line import warren_command
+from node.units import format_size
 
 
 def role_line(site: Item) -> str:
@@ -73,7 +74,3 @@ def format_copy_time(copy: Item) -> str:
 
 def format_age(age_ms: int) -> str:
     return f"{age_ms / 1000:.1f} s" if age_ms < 10_000 else format_span(age_ms // 1000)
-
-
-def format_size(size_bytes: int) -> str:
-    return f"{size_bytes / (1 << 20):,.1f} MiB"

@@ -21,7 +21,7 @@ def add_status(commands: Commands) -> None:
         "status", help="show what is wrong, the nodes and the queues", allow_abbrev=False
     )
     parser.description = "Show the cluster as one node sees it."
-    add_cluster_options(parser, "--http")
+    add_cluster_options(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.add_argument("--all", action="store_true", help="print all tables, as into a pipe")
     parser.set_defaults(

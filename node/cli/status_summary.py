@@ -19,10 +19,9 @@ _COUNTS_COLUMNS: Final = 40
 
 
 def summarize_status(status: Item) -> str:
-    """A node of an older release lacks some of the fields."""
-    site = status.get("standby") or {}
+    site = status["standby"] or {}
     is_standby = site.get("role") == "standby"  # it has no members, shards or queues
-    warnings = [f"Warning {each['name']}: {each['text']}" for each in status.get("warnings", ())]
+    warnings = [f"Warning {each['name']}: {each['text']}" for each in status["warnings"]]
     problems = _problems(status, is_standby=is_standby)
     sections = [
         [wrap(each) for each in problems or [_all_is_well(status, is_standby=is_standby)]],
@@ -36,7 +35,7 @@ def summarize_status(status: Item) -> str:
 
 
 def _all_is_well(status: Item, *, is_standby: bool) -> str:
-    """A node of release 1.1 does not ask the others for their alarms."""
+    """A standby, or a node that still waits for its cluster, does not ask the others for their alarms."""
     count = len(status["members"])
     if count > 1 and "peer_alarms" in status:
         return f"All is well: all {count} nodes are up, and none reports an alarm."
@@ -48,16 +47,16 @@ def _problems(status: Item, *, is_standby: bool) -> list[str]:
     """The gravest first. What becomes an alarm only after a while is named at once."""
     alarms = sorted(_merge_alarms(status), key=lambda alarm: alarm["name"] in MILD_ALARMS)
     # The alarms that dead nodes cause are one incident, and the first of them tells it.
-    outage = [alarm for alarm in alarms if alarm.get("down")]
+    outage = [alarm for alarm in alarms if alarm["down"]]
     lines = [_describe_alarm(alarm) for alarm in alarms if alarm not in outage[1:]]
     if is_standby:
         return lines + [
             f"This standby needs attention: {each}." for each in standby_problems(status["standby"])
         ]
     down = [
-        f"{each['name']} is down" + (f", and {member['note']}." if member.get("note") else ".")
+        f"{each['name']} is down" + (f", and {member['note']}." if member["note"] else ".")
         for member in status["members"]
-        for each in (member.get("processes", ()) if member["is_up"] else [member])
+        for each in (member["processes"] if member["is_up"] else [member])
         if not each["is_up"]
     ]
     unready = [] if status["is_ready"] else [f"{status['node']} is not ready for clients."]
@@ -98,7 +97,7 @@ def _describe_alarm(alarm: Item) -> str:
     """An outage concerns the nodes that are down, and not those that report it."""
     age = format_span(max(0, int(time.time() - alarm["since_ms"] / 1000)))
     title = f"{'Alarm' if alarm['name'] in MILD_ALARMS else 'ALARM'} {alarm['name']}"
-    where = f" on {', '.join(alarm['nodes'])}" if "nodes" in alarm and not alarm.get("down") else ""
+    where = f" on {', '.join(alarm['nodes'])}" if "nodes" in alarm and not alarm["down"] else ""
     return f"{title}{where}, for {age}: {alarm['text']}"
 
 
@@ -107,19 +106,19 @@ def _facts(status: Item, site: Item) -> list[str]:
     lines = [f"Cluster {status['cluster']}, seen by {node}."]
     if site and (site["role"] != "primary" or site["standbys"] or site["predecessor"]):
         lines.append(f"Role: {role_line(site)}.")
-    if (scrub := status.get("scrub")) and (scrub["state"] != "idle" or scrub["ended_ms"] is not None):
+    if (scrub := status["scrub"]) and (scrub["state"] != "idle" or scrub["ended_ms"] is not None):
         lines.append(f"On {status['node']}, {describe_scrub(scrub)}.")
     if site.get("role") == "standby":
         return lines
     connections = format_count(status["connections"], "connection")
     lines.append(f"{status['node']} has run for {format_span(status['uptime_s'])}, and has {connections}.")
-    if spare := status.get("failures_tolerated"):
+    if spare := status["failures_tolerated"]:
         lines.append(
             f"All queues go on if {format_count(spare, 'more node')} {'fails' if spare == 1 else 'fail'}."
         )
-    elif spare == 0 and status["is_ready"] and len(status["members"]) > 1:
+    elif status["is_ready"] and len(status["members"]) > 1:
         lines.append("The failure of one more node can stop queues.")
-    return lines + [f"{describe_move(move)}." for move in status.get("moves", ())]
+    return lines + [f"{describe_move(move)}." for move in status["moves"]]
 
 
 def _nodes(status: Item) -> list[str]:

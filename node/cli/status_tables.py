@@ -12,14 +12,14 @@ QUEUES_SHOWN_MAX = 50
 MEMORY_HOLDERS_SHOWN_MAX = 5
 HOLDER_BYTES_MIN = 1 << 20
 AGE_SHOWN_S_MIN = 10
-QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "letters", "consumers")
+QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "dead_letters", "consumers")
 
 
 def render(status: Item) -> str:
     """Format the answer of `/status` as tables."""
     state = "ready" if status["is_ready"] else "not ready"
     here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
-    if (site := _standby_status(status)) and site["role"] == "standby":  # it has no members, shards or queues
+    if (site := status["standby"]) and site["role"] == "standby":  # it has no members, shards or queues
         return "\n".join(
             [
                 f"{here}, version {status['version']}",
@@ -37,7 +37,7 @@ def render(status: Item) -> str:
         f"{here}, version {status['version']}",
         clients,
         *_role_lines(status),
-        *_fault_tolerance_lines(status),
+        f"nodes that may still fail while all queues go on: {status['failures_tolerated']}",
         *_scrub_lines(status),
         "",
         _table("MEMBER ID ADDRESS STATE RTT_MS", [_member_row(member) for member in _list_field(status, "members")]),
@@ -57,14 +57,12 @@ def render(status: Item) -> str:
 
 
 def _scrub_lines(status: Item) -> list[str]:
-    """A node of an older release reports none."""
-    return [describe_scrub(cast("Item", status["scrub"]))] if status.get("scrub") else []
+    return [describe_scrub(status["scrub"])] if status["scrub"] else []
 
 
 def _memory_lines(status: Item) -> list[str]:
-    """A node of an older release reports none."""
     lines = []
-    for process in cast("list[Item]", status.get("memory", [])):
+    for process in status["memory"]:
         holders = [
             each
             for each in process["holders"][:MEMORY_HOLDERS_SHOWN_MAX]
@@ -98,8 +96,7 @@ def _mib(size_bytes: int) -> str:
 
 
 def _warning_lines(status: Item) -> list[str]:
-    """A node of an older release reports none."""
-    if not status.get("warnings"):
+    if not status["warnings"]:
         return []
     return [
         "warnings",
@@ -111,7 +108,7 @@ def _warning_lines(status: Item) -> list[str]:
 def _alarm_section(status: Item) -> list[str]:
     """A node that is down is an alarm only after the time of a restart, but never a reason to say that all is well."""
     down = [
-        f"{member['name']} is down" + (f", and {member['note']}" if member.get("note") else "")
+        f"{member['name']} is down" + (f", and {member['note']}" if member["note"] else "")
         for member in _list_field(status, "members")
         if not member["is_up"]
     ]
@@ -125,30 +122,19 @@ def _alarm_section(status: Item) -> list[str]:
 
 def _alarm_lines(alarms: Sequence[Item]) -> list[str]:
     """The alarms that dead nodes cause take one line: it has all their names, and the text of the first."""
-    outage = [each for each in alarms if each.get("down")]
+    outage = [each for each in alarms if each["down"]]
     rows = [(str(each["name"]), each["text"]) for each in alarms if each not in outage]
     if outage:
         rows.insert(0, (", ".join({str(each["name"]): None for each in outage}), outage[0]["text"]))
     return [f"  {names}: {text}" for names, text in rows]
 
 
-def _standby_status(status: Item) -> Item | None:
-    """A node of an older release does not report it."""
-    return cast("Item | None", status.get("standby"))
-
-
 def _role_lines(status: Item) -> list[str]:
     """Nothing for a cluster that has never had to do with a standby."""
-    site = _standby_status(status)
+    site = status["standby"]
     if not site or (site["role"] == "primary" and not site["standbys"] and not site["predecessor"]):
         return []
     return [printable(f"role: {role_line(site)}")]
-
-
-def _fault_tolerance_lines(status: Item) -> list[str]:
-    """A node of an older release does not report it."""
-    count = status.get("failures_tolerated")
-    return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
 
 
 def _list_field(status: Item, key: str) -> list[Item]:
@@ -167,7 +153,7 @@ def _member_row(member: Item) -> list[str]:
 
 
 def describe_state(member: Item) -> str:
-    state = member.get("state", "active")  # an older release does not report it
+    state = member["state"]
     return ("up" if member["is_up"] else "DOWN") + ("" if state == "active" else f", {state}")
 
 

@@ -758,7 +758,6 @@ class Config(BaseModel):
     _notes: tuple[str, ...] = PrivateAttr(())
     _plugins: frozenset[str] = PrivateAttr(frozenset())
     _opens_guest_while_alone: bool = PrivateAttr(False)
-    _former_cluster_secret: str = PrivateAttr("")
 
     @field_validator("name", "cluster_name")
     @classmethod
@@ -998,11 +997,6 @@ class Config(BaseModel):
         config = self.model_copy()
         config._opens_guest_while_alone = True
         return config
-
-    @property
-    def former_cluster_secret(self) -> str:
-        """What earlier releases read from cluster_secret_file, if that is not cluster_secret; else empty."""
-        return self._former_cluster_secret
 
     @property
     def host_label(self) -> str:

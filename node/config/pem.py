@@ -1,4 +1,4 @@
-"""Reads certificates and keys in PEM as people save them, and gives them to OpenSSL as clean files."""
+"""Reads certificates and keys in PEM, and gives them to OpenSSL as clean files."""
 
 import sys
 import tempfile
@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from node.config.memory_file import create_memory_file
-from node.config.textfile import TextError, decode, encoding_of, read_bytes
+from node.config.textfile import TextError, decode, read_bytes
 
 _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
@@ -20,11 +20,9 @@ def read_pem(path: Path) -> bytes:
 
 
 def clean_pem(raw: bytes, name: str) -> bytes:
-    """The text in UTF-8, without byte order marks and CR. `name` is the subject of a TextError."""
+    """The text in UTF-8, without a byte order mark and CR. `name` is the subject of a TextError."""
     if raw.startswith(_DER_PREFIXES):
         raise TextError(f"{name} is in DER or PKCS #12: convert it to PEM")
-    if encoding_of(raw) == "UTF-8" and b"-----BEGIN" in raw:
-        raw = raw.decode(errors="replace").encode()  # comments between the blocks may have any encoding
     return decode(raw, name).encode()
 
 

@@ -2,8 +2,8 @@
 
 Precedence: a flag of `warren serve`, a `WARREN_...` variable, the TOML file, the default.
 
-What a release has accepted stays accepted (tests/compatibility). If a value has no effect, or not the one that it seems
-to have, `Config.notes` has a warning for the log.
+An unknown name is refused. If a value has no effect, or not the one that it seems to have, `Config.notes` has a warning
+for the log.
 """
 
 import os
@@ -11,33 +11,26 @@ import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
-from typing import TypeVar
 
 from pydantic import ValidationError
 
 from node.config.model import ENV_PREFIX, Config
-from node.config.quantities import note_on_loose_size
 from node.config.textfile import TextError, decode, read_secret_file
 from node.fatal_errors import ConfigError
 
-__all__ = ["ALIASES", "ENV_PREFIX", "RETIRED", "SECRETS", "Config", "ConfigError", "load", "setting_names"]
+__all__ = ["ENV_PREFIX", "SECRETS", "Config", "ConfigError", "load", "setting_names"]
 
 # Kubernetes sets these in every pod beside a service whose name begins with "warren": WARREN_PORT_5672_TCP_ADDR
 # and, as a URL, WARREN_PORT.
 _K8S_SERVICE_VARIABLE = re.compile(
     r"\w+_(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=.*|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?=.*|PORT=\w+://.*)", re.DOTALL
 )
-# With another value, such as WARREN_PORT=5672, the name of a service link may have been meant as a setting.
-_K8S_LIKE_VARIABLE_NAME = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT_\d+_TCP(_\w+)?)")
 # These are read by the files in deploy/compose and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
 _OTHER_TOOLS_VARIABLES = re.compile(
     r"WARREN_(URL|CONTEXT|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE"
     r"|PORT_(AMQP|HTTP|STREAM|(WEB_)?(MQTT|STOMP))_\d)"
 )
-_Value = TypeVar("_Value")
-_FormerSecretValues = dict[tuple[str, str], str]
-"""What earlier releases read from the file of a secret, by the name of the setting and its value."""
 _FILE = "_file"
 SECRETS = (
     "cluster_secret",
@@ -50,25 +43,11 @@ SECRETS = (
     "standby_password",
 )
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
-_FORMER_SECRET_WARNINGS = {
-    "cluster_secret": "nodes of earlier releases count them, and are still recognised",
-    "default_password": "if an earlier release bootstrapped the cluster, the stored password has them: "
-    "set reset_default_user to store it without",
-}
-"""What follows if an earlier release has read the file of a secret otherwise; see `textfile.SecretFile`."""
-RETIRED = {"rejoin": "a node that has lost its disk gets its data back by itself"}
-"""Settings of earlier releases that are accepted with any value and have no effect, each with the reason."""
-ALIASES = {
-    "tls_authority_file": "tls_ca_file",
-    "cluster_authority_file": "cluster_ca_file",
-    "oauth_authority_file": "oauth_ca_file",
-}
-"""Old name -> setting. Both names are one setting, so the usual precedence holds between their sources."""
 
 
 def setting_names() -> list[str]:
     """Every name that a flag, a variable or a line of the file can have."""
-    return [*Config.model_fields, *[f"{name}{_FILE}" for name in SECRETS], *ALIASES, *RETIRED]
+    return [*Config.model_fields, *[f"{name}{_FILE}" for name in SECRETS]]
 
 
 def load(file: Path | None, flags: Mapping[str, str]) -> Config:
@@ -81,9 +60,8 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     """
     from_file = _read(file) if file else {}
     _reject_unknown(file, from_file)
-    former: _FormerSecretValues = {}
-    config = _build(file, from_file, flags, former)
-    notes = [*_notes_on_values(file, from_file, flags), *_notes_on_variables(), *_notes_on_sign_on(config)]
+    config = _build(file, from_file, flags)
+    notes = list(_notes_on_sign_on(config))
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
         # The store could never have so much free space, and publishers would wait for ever.
         config = config.model_copy(update={"disk_free_bytes_min": config.store_size_bytes_max // 2})
@@ -92,37 +70,28 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
             f"{config.disk_free_bytes_min >> 20} MiB"
         )
     notes += [
-        f"{name}{_FILE}: a byte order mark, blank lines and the zero bytes of UTF-16 are no part of the value; {advice}"
-        for name, advice in _FORMER_SECRET_WARNINGS.items()
-        if (name, getattr(config, name)) in former
-    ]
-    notes += [
         f"{name} begins or ends with white space, which is part of the value"
         for name in SECRETS
         if (value := getattr(config, name)) != value.strip()
     ]
-    config._former_cluster_secret = former.get(("cluster_secret", config.cluster_secret), "")
     config._notes = tuple(notes)
     return config
 
 
-def _build(
-    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str], former: _FormerSecretValues
-) -> Config:
+def _build(file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]) -> Config:
     def in_file(name: str) -> str:
         return f"{file}: {name}"
 
-    from_file = _resolve_secret_files(_without_retired(from_file), in_file, former)
-    flags = _resolve_secret_files(_without_retired(flags), _flag_name, former)
-    overrides = _secrets_of_variables(former) | _aliases_of_variables() | _resolve_aliases(flags, _flag_name)
+    from_file = _resolve_secret_files(from_file, in_file)
+    flags = _resolve_secret_files(flags, _flag_name)
+    variables = _read_variables() | _secrets_of_variables()
     try:
-        return Config.model_validate(_resolve_aliases(from_file, in_file) | _read_variables() | overrides)
+        return Config.model_validate(from_file | variables | flags)
     except ValidationError as error:
         raise ConfigError(_format_error(error, file, from_file, flags)) from None
 
 
 def _read_variables() -> dict[str, str]:
-    """The settings that variables set under their present names."""
     environment = _environment()
     names = [name for name in Config.model_fields if _variable_name(name) in environment]
     return {name: environment[_variable_name(name)] for name in names}
@@ -145,64 +114,11 @@ def _setting_source(
     name: str, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
 ) -> str:
     """A setting as it is written in the place that counts."""
-    names = [name, *(alias for alias, setting in ALIASES.items() if setting == name)]
-    origins = [
-        *(_flag_name(each) for each in names if each in flags),
-        *(_variable_name(each) for each in names if _variable_name(each) in os.environ),
-        *(f"{file}: {each}" for each in names if each in from_file),
-    ]
-    return origins[0] if origins else name
-
-
-def _resolve_aliases[Value](given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value]:
-    """The settings of one source under their present names. An empty value does not conflict with another."""
-    settings = {name: value for name, value in given.items() if name not in ALIASES}
-    for alias, name in ALIASES.items():
-        if alias not in given:
-            continue
-        if given[alias] and given.get(name) and given[alias] != given[name]:
-            raise ConfigError(
-                f"{spell(name)} and its old name {spell(alias)} have different values: remove one of them"
-            )
-        settings[name] = given.get(name) or given[alias]
-    return settings
-
-
-def _aliases_of_variables() -> dict[str, str]:
-    """The settings that a variable sets under an old name."""
-    environment = _environment()
-    names = [each for pair in ALIASES.items() if _variable_name(pair[0]) in environment for each in pair]
-    return _resolve_aliases(
-        {name: environment.get(_variable_name(name), "") for name in names}, _variable_name
-    )
-
-
-def _without_retired[Value](given: Mapping[str, _Value]) -> dict[str, _Value]:
-    return {name: value for name, value in given.items() if name not in RETIRED}
-
-
-def _notes_on_values(
-    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
-) -> Iterator[str]:
-    variables = {
-        name: os.environ[_variable_name(name)]
-        for name in setting_names()
-        if _variable_name(name) in os.environ
-    }
-    for name, value in {**from_file, **variables, **flags}.items():
-        origin = _setting_source(name, file, from_file, flags)
-        if name in RETIRED:
-            yield f"{origin} has no effect any more, and can be removed: {RETIRED[name]}"
-        elif note := note_on_loose_size(name, value):
-            yield f"{origin}: {note}"
-
-
-def _notes_on_variables() -> Iterator[str]:
-    for variable in filter(_K8S_LIKE_VARIABLE_NAME.fullmatch, _unknown_variables()):
-        yield (
-            f"{variable} is no setting, and has no effect: a port is part of an address, such "
-            f"as {_variable_name('amqp')}"
-        )
+    if name in flags:
+        return _flag_name(name)
+    if _variable_name(name) in _environment():
+        return _variable_name(name)
+    return f"{file}: {name}" if name in from_file else name
 
 
 def _notes_on_sign_on(config: Config) -> Iterator[str]:
@@ -218,16 +134,15 @@ def _notes_on_sign_on(config: Config) -> Iterator[str]:
 
 
 def _resolve_secret_files[Value](
-    given: Mapping[str, _Value], spell: Callable[[str], str], former: _FormerSecretValues
-) -> dict[str, _Value | str]:
+    given: Mapping[str, Value], spell: Callable[[str], str]
+) -> dict[str, Value | str]:
     """Read the secrets whose files are named.
 
     Args:
         given: settings that come from one place.
         spell: how a setting is written there, for an error message.
-        former: gets what earlier releases would have read.
     """
-    settings: dict[str, _Value | str] = dict(given)
+    settings: dict[str, Value | str] = dict(given)
     for name in SECRETS:
         path = settings.pop(f"{name}{_FILE}", "")
         if not path:
@@ -235,31 +150,28 @@ def _resolve_secret_files[Value](
         if settings.get(name):
             raise ConfigError(f"{spell(name)} and {spell(name + _FILE)} are both set: remove one of them")
         try:
-            secret = read_secret_file(Path(str(path)))
+            settings[name] = read_secret_file(Path(str(path)))
         except TextError as error:
             raise ConfigError(f"{spell(name + _FILE)}: {error}") from None
-        settings[name] = secret.text
-        if secret.former is not None:
-            former[name, secret.text] = secret.former
     return settings
 
 
-def _secrets_of_variables(former: _FormerSecretValues) -> dict[str, str]:
+def _secrets_of_variables() -> dict[str, str]:
     """The secrets that variables name a file for."""
-    names = [name for name in SECRETS if os.environ.get(_variable_name(name + _FILE))]
+    environment = _environment()
+    names = [name for name in SECRETS if environment.get(_variable_name(name + _FILE))]
     given = {
-        each: os.environ.get(_variable_name(each), "") for name in names for each in (name, name + _FILE)
+        each: environment.get(_variable_name(each), "") for name in names for each in (name, name + _FILE)
     }
-    return _resolve_secret_files(given, _variable_name, former)
+    return _resolve_secret_files(given, _variable_name)
 
 
 def _reject_unknown(file: Path | None, from_file: Mapping[str, object]) -> None:
     for name in from_file:
         if name not in setting_names():
             raise ConfigError(f"{file}: there is no setting {name!r} (see warren serve --help)")
-    for variable in _unknown_variables():
-        if not _K8S_LIKE_VARIABLE_NAME.fullmatch(variable):
-            raise ConfigError(f"{variable}: there is no such setting (see warren serve --help)")
+    if variables := _unknown_variables():
+        raise ConfigError(f"{variables[0]}: there is no such setting (see warren serve --help)")
 
 
 def _unknown_variables() -> list[str]:
@@ -268,10 +180,10 @@ def _unknown_variables() -> list[str]:
     return [
         variable
         for variable, value in sorted(os.environ.items())
-        if variable.startswith(ENV_PREFIX)
-        and variable not in valid
-        and not _OTHER_TOOLS_VARIABLES.fullmatch(variable)
-        and not _K8S_SERVICE_VARIABLE.fullmatch(f"{variable}={value}")
+        if (name := variable.upper()).startswith(ENV_PREFIX)
+        and name not in valid
+        and not _OTHER_TOOLS_VARIABLES.fullmatch(name)
+        and not _K8S_SERVICE_VARIABLE.fullmatch(f"{name}={value}")
     ]
 
 

@@ -7,10 +7,6 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable
 from operator import itemgetter
-from typing import TypeVar
-
-Id = TypeVar("Id")
-Outcome = TypeVar("Outcome")
 
 
 class AnswerOrder[Id, Outcome]:

@@ -16,7 +16,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence, Sized
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import ClassVar, Final, NamedTuple, TypeVar
+from typing import ClassVar, Final, NamedTuple
 
 from node.connection.pieces import Piece, add_piece
 from node.errors import AmqpError, ResourceError
@@ -195,9 +195,8 @@ class ConnectionClosed:
     reason: str
 
 
-Event = TypeVar("Event")
 """The closed union of a protocol's own events. Its session matches each of them, and ends with `assert_never`."""
-EventsOf = list[Event | ConnectionClosing | ConnectionClosed]
+type EventsOf[Event] = list[Event | ConnectionClosing | ConnectionClosed]
 Chunks = list[bytes | memoryview]
 """Output, in order. A large body is not copied into it: views refer to its log entry."""
 
@@ -272,10 +271,10 @@ class ProtocolConnection[Event](ABC):
         """More bytes have come for the frame in the buffer. Returns what `_read` must parse."""
         return self._buffer.take(data)
 
-    def _write_gathered(self) -> None:
+    def _write_gathered(self) -> None:  # noqa: B027 - a protocol may have nothing to do
         """Write what `_gathered` holds, and empty it. Many answers of a turn may share a frame."""
 
-    def _release(self) -> None:
+    def _release(self) -> None:  # noqa: B027 - a protocol may have nothing to do
         """Let go of channels and the like, because nothing more is sent. It may be called again."""
 
     def _refuse_early_bytes(self, events: EventsOf[Event]) -> None:

@@ -16,7 +16,6 @@ from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.streams.commands import Seek, Whence, truncate
-from node.broker.version import Capability
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.context import SessionContext
@@ -69,21 +68,12 @@ class Archiver:
         node = self._node
         if self._worker.is_busy or not self._is_in_charge():
             return
-        is_upkeep_due = self._supports_sections() and node.now_ms() >= self._maintenance_due_ms
+        is_upkeep_due = node.now_ms() >= self._maintenance_due_ms
         if is_upkeep_due or self._next_stream_to_archive() is not None:
             self._worker.run(self._run, is_upkeep_due)
 
-    def _supports_sections(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Capability.AUDIT_SECTIONS)
-
     def _is_in_charge(self) -> bool:
-        """Release 1.0 leaves it to the leader of the metadata, and so must all while a node may run that."""
-        node = self._node
-        if not (node.has_group(AUDIT_SHARD) and node.has_version(AUDIT_SHARD, Capability.AUDIT_TRAIL)):
-            return False
-        if not self._supports_sections():
-            return node.leads(METADATA_GROUP)
-        return AUDIT_SHARD in self._shards and node.leads(AUDIT_SHARD)
+        return AUDIT_SHARD in self._shards and self._node.leads(AUDIT_SHARD)
 
     def _run(self, task: Task, is_upkeep_due: bool) -> Script:
         """Invariant: a record leaves its outbox only when its stream has it."""

@@ -8,14 +8,12 @@ from cluster.membership.manager import MembershipManager
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.commands import ADMINISTRATOR, PREFIX_COMMAND_KINDS, Actor, Detail
-from node.broker.metadata.audit.facts import Fact
-from node.broker.metadata.audit.trail import AuditLogEffect, Record, stored_fields
+from node.broker.metadata.audit.commands import ADMINISTRATOR, Actor, Detail
+from node.broker.metadata.audit.trail import AuditLogEffect
 from node.broker.metadata.audit.wording import log_line
-from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, decode_commands, request_id_of
+from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, request_id_of
 from node.broker.metadata.founding import FOUNDING_PARAMETER
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.control.audit_archiver import Archiver
 from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
@@ -55,16 +53,10 @@ class Auditor(ControlLoop):
         self._last_roster: Roster | None = None
         self.write: Callable[[str, bool], None] = lambda _line, _is_minor: None
 
-    @property
-    def is_recording(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Capability.AUDIT_TRAIL)
-
     def prefix_with_actor(self, parts: Parts) -> Parts:
         """Prefix a command of the metadata with its actor: the client that waits for its reply, or else the broker."""
         if not parts or parts[-1][0] in UNAUDITED_COMMANDS:
             return parts
-        if not self.is_recording:
-            return self._log_and_strip_prefixes(parts)
         return parts if parts[0][0] == ChangeKind.ACTOR else audit.actor_prefix(self._actor_of(parts)) + parts
 
     def _actor_of(self, parts: Parts) -> Actor:
@@ -84,26 +76,10 @@ class Auditor(ControlLoop):
             ADMINISTRATOR if has_tag(session, ADMINISTRATOR) else "",
         )
 
-    def _log_and_strip_prefixes(self, parts: Parts) -> Parts:
-        """Older releases know no prefix. A change that has a detail still gets its line, before it is made."""
-        prefixes = dict(
-            decode_commands(b"".join([part for part in parts if part[0] in PREFIX_COMMAND_KINDS]), 0)
-        )
-        detail = (
-            audit.read_detail(*prefixes[ChangeKind.DETAIL][1:]) if ChangeKind.DETAIL in prefixes else Detail()
-        )
-        if detail.kind or detail.text:
-            given = prefixes.get(ChangeKind.ACTOR)
-            actor = audit.read_actor(given[1]) if given else self._actor_of(parts)
-            self._log(stored_fields(Fact(*detail[:4]), actor, detail), detail.text)
-        return tuple([part for part in parts if part[0] not in PREFIX_COMMAND_KINDS])
-
     def on_audited(self, audited: AuditLogEffect) -> None:
-        self._log(audited.record, audited.text)
-
-    def _log(self, record: Record, request: str) -> None:
+        record = audited.record
         is_minor = "is_temporary" in record and not (record.get("messages") or "until_ms" in record)
-        self.write(log_line(record, request), is_minor)
+        self.write(log_line(record, audited.text), is_minor)
 
     def record_in_background(self, actor: Actor, detail: Detail) -> None:
         """Record a change that must not wait for the metadata. It is lost if this process ends first."""
@@ -123,9 +99,8 @@ class Auditor(ControlLoop):
         """Only leaders act."""
         roster = self._membership.roster
         before, self._last_roster = self._last_roster, roster
-        if self.is_recording:
-            self._archiver.start_pass()
-        if not (self._node.leads(METADATA_GROUP) and self.is_recording):
+        self._archiver.start_pass()
+        if not self._node.leads(METADATA_GROUP):
             return
         self._record_founding()
         if before is not None and before.revision != roster.revision:

@@ -12,7 +12,6 @@ from node.broker.queues.commands import EntryTraits
 from node.broker.queues.commands.admin import extend_expiries
 from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.handlers import reconfigure
-from node.broker.version import Capability
 from node.control.jobs import Growth, Job, JobKind
 from node.session.pending_requests import Script
 
@@ -43,7 +42,7 @@ def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
     """The queue's pending range is a part of the job's key, so the job ends as soon as its command has an effect."""
     uid = pending[0]
     while refused := _submit(job, uid, (yield from _read(job, uid))):
-        if _can_extend(job) and (request := job.machine.to_extend(uid, ENTRIES_MAX)):
+        if request := job.machine.to_extend(uid, ENTRIES_MAX):
             yield from _extend_expiries(job, uid, request)
         elif len(job.machine.backfill_pending) > RUNNING_MAX:
             yield from job.defer()
@@ -81,17 +80,10 @@ def _submit(job: Job, uid: int, step: _Step) -> tuple[int, StepForecast] | None:
     if not job.admit(uid, step.size_bytes, Urgency.DEFERRABLE):
         queue = job.machine.stored_queues()[uid]
         forecast = StepForecast(queue, step.request, step.entry_traits)
-        urgency = forecast.urgency(queue, job.log_time)
-        if not _can_extend(job) and step.request.expiring_runs():
-            urgency = Urgency.ALWAYS  # as in the release that the group still follows
-        if not job.admit(uid, step.size_bytes, urgency):
+        if not job.admit(uid, step.size_bytes, forecast.urgency(queue, job.log_time)):
             return step.size_bytes, forecast
     job.submit(commands.backfill(uid, step.request.revision, step.last, step.entry_traits), job.owed)
     return None
-
-
-def _can_extend(job: Job) -> bool:
-    return job.requests.node.has_version(job.group, Capability.EXPIRY_EXTENSIONS)
 
 
 def _extend_expiries(job: Job, uid: int, request: reconfigure.BackfillRequest) -> Script:

@@ -14,7 +14,6 @@ from cluster.replication.group import Group
 from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.control.convergence import Convergence
 from node.control.queue_moves.transfers import Transfer
 from node.session.context import SessionContext
@@ -78,8 +77,6 @@ class CopyPacing:
 
     def _wanted_limits(self, now_ms: int) -> Iterator[tuple[CopyKey, int]]:
         """A majority exists to hide an ailing member, so nobody waits for one."""
-        if self._host.groups[METADATA_GROUP].version < Capability.PLANNED_MOVES:
-            return  # older nodes take no limit
         for uid, transfer in self._queue_transfers.items():
             yield (transfer.plan.source, uid, 0), transfer.publish_limit()
         for (shard, member), copy in self._replicas.items():

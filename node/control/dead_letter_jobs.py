@@ -1,7 +1,6 @@
 """The two jobs of a leader for dead letters: to forward those that are due, and to take up those that wait."""
 
 from functools import partial
-from typing import TypeVar
 
 from node.broker.queues.commands.costs import Urgency
 from node.broker.queues.state.waiting_letters import NO_TARGET
@@ -13,8 +12,6 @@ from node.session.forwarding.dead_letter_routing import TemplateCache
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
 from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox
 from node.session.pending_requests import Script
-
-F = TypeVar("F", bound=DeadLetterForwarder)
 
 _GROWTH = Growth("forwarding the dead letters of", "consume or purge the queues that get them")
 
@@ -68,7 +65,7 @@ class DeadLetterJobs:
             return RouteWatch(self._context, job.group, uid, waiting).run(job, pay, job.await_change)
         return self._forwarder(TargetRetries, job, uid).aim_at(target).run(job, outbox, job.defer, job.pay)
 
-    def _forwarder(self, kind: type[F], job: Job, uid: int) -> F:
+    def _forwarder[F: DeadLetterForwarder](self, kind: type[F], job: Job, uid: int) -> F:
         return kind(
             self._context,
             self._windows,

@@ -15,7 +15,6 @@ from cluster.replication.envelope import Flows, FlowSubscription, UnreadReport
 from cluster.replication.group import Group
 from node.broker.effects import QueueFlow
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.session.control_loop import ControlLoop
 from node.session.flow_control.consumer_lag import FAST_ACKS_PER_S, IDLE_MS, WATCHED_QUEUES_MAX
 from node.session.frontend import Frontend
@@ -40,8 +39,7 @@ class QueueFlows(ControlLoop):
         self._changed_groups = changed
         self._directory = host.directory
         self._messenger = messenger = host.messenger
-        self._metadata = metadata = frontend.context.node.metadata
-        self._topology = metadata.topology
+        self._topology = frontend.context.node.metadata.topology
         self._queues = queues
         self._lag_control = frontend.lag_control
         self.is_active = False
@@ -106,7 +104,7 @@ class QueueFlows(ControlLoop):
     def _report_unread_counts(self) -> None:
         """Other nodes get no flow of an exclusive queue, so they have no use for its count."""
         unread, counts = self._lag_control.unread, []
-        for uid in unread.by_uid if self._metadata.version >= Capability.UNREAD_COUNTS else ():
+        for uid in unread.by_uid:
             record = self._topology.queue_by_uid(uid)
             if record is not None and not record.exclusive and (count := unread.count(uid)):
                 counts.append((uid, count))

@@ -25,7 +25,6 @@ from node.broker.queues.hollowing.candidates import Candidates
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
-from node.broker.version import Capability
 from node.session.control_loop import ControlLoop
 
 KEPT_PERCENT_MAX = 50
@@ -216,7 +215,7 @@ class Hollower(ControlLoop):
         sources = {plan.source for plan in self._metadata.moves.plans.values()}
         for gid, group in self._groups.items():
             machine = group.machine
-            if isinstance(machine, QueueMachine) and machine.version >= Capability.HOLLOWING:
+            if isinstance(machine, QueueMachine):
                 if gid not in self._replicas:
                     vacated = VacatedSpace(machine, self._clock.now_ms)
                     self._replicas[gid] = _Replica(group, machine, group.installs, vacated)

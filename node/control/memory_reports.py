@@ -4,19 +4,16 @@ from collections.abc import Callable
 
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import MemoryReport
-from cluster.types import METADATA_GROUP
-from node.broker.version import Capability
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.frontend import Frontend
 
 
 class MemoryReports:
-    """A peer of an older release reports nothing. It is taken to have as much room as this node."""
+    """A peer that has not reported yet is taken to have as much room as this node."""
 
     def __init__(self, host: Host, frontend: Frontend) -> None:
         self._windows = host.windows
         self._snapshot_receivers = host.receivers
-        self._metadata = host.groups[METADATA_GROUP]
         self._detector = host.health.detector
         self._messenger = host.messenger
         self._frontend = frontend
@@ -41,9 +38,8 @@ class MemoryReports:
             limit(own.budget_bytes)
         least_bytes = min([room.budget_bytes for room in (own, *self._headroom_by_node.values())])
         self._windows.resize(least_bytes // (len(contacts) + 1))
-        if self._metadata.version >= Capability.USAGE_REPORTS:
-            for node in contacts:
-                self._messenger.send(node, MemoryReport(*own))
+        for node in contacts:
+            self._messenger.send(node, MemoryReport(*own))
 
     def room_of(self, node: int) -> Room:
         if node == self._detector.node:

@@ -13,7 +13,6 @@ from node.broker.metadata.audit.commands import Actor, Detail
 from node.broker.queues.clock import ShardClock
 from node.broker.queues.commands.forgetting import ForgetProgress, RememberedState, forget
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.control.auditor import Auditor
 from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
@@ -121,7 +120,7 @@ class NameEviction(ControlLoop):
     def _large_name_tables(self) -> Iterator[tuple[_NameTable, int]]:
         """The large ones, each with its bytes."""
         for group, machine in self._shards.items():
-            for uid in machine.with_many_names if machine.version >= Capability.FORGETTING else ():
+            for uid in machine.with_many_names:
                 for what in STATE_LABELS:
                     if (stream := machine.stream(uid)) and (names := stream.names_of(what)).is_large:
                         yield _NameTable(group, uid, what), names.size_bytes

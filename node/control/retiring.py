@@ -15,7 +15,6 @@ from cluster.replication.group import Handle
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.sites import Retirement
 from node.broker.queues.clock import note_retirement
-from node.broker.version import Capability
 from node.session.control_loop import ControlLoop
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
@@ -28,8 +27,6 @@ ACK_WAIT_MS_MAX: Final = 2_000
 """A consumer that needs longer gets its messages again from the successor."""
 CHECK_MS: Final = 50
 """Between two looks at the clients. A signal would cost every ack a call, for something that happens once."""
-UPGRADE_CHECK_MS: Final = 1_000
-"""Between two looks at a shard whose version has no clock to stop."""
 
 
 class RetirementController(ControlLoop):
@@ -84,8 +81,6 @@ class RetirementController(ControlLoop):
                 Worker(self._context.requests).run(self._tell_shard, shard)
 
     def _tell_shard(self, task: Task, shard: int) -> Script:
-        while not self._context.node.has_version(shard, Capability.STOPPED_CLOCKS):
-            yield from task.sleep(UPGRADE_CHECK_MS)
         retirement_id, is_cleared = self._announced_retirement
         yield from task.ask(shard, note_retirement, retirement_id, is_cleared=is_cleared)
 

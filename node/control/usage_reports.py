@@ -8,9 +8,7 @@ from cluster.membership.swaps import IMBALANCE_MS_MIN
 from cluster.membership.usage import Disk
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import DiskReport, UsageReport
-from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.session.control_loop import ControlLoop
 
 ENTRY_WEIGHT = 10
@@ -66,16 +64,12 @@ class UsageReports(ControlLoop):
         free_bytes = usage.free[self._detector.node] = max(self._disk.free_bytes(), 0)
         led = [shard for shard in self._shards if groups[shard].leads]
         shards = tuple([(shard, usage.load.setdefault(shard, 0), usage.stored[shard]) for shard in led])
-        if (
-            groups[METADATA_GROUP].version >= Capability.DISK_REPORTS
-            and len(roster.node_names) > roster.replicas
-        ):
+        if len(roster.node_names) > roster.replicas:
             self._report_disk(led, is_due=is_due)
         else:
             usage.disks, usage.live, usage.obstacles = {}, {}, {}
-        if groups[METADATA_GROUP].version >= Capability.USAGE_REPORTS:
-            for node in self._detector.contacts:
-                self._messenger.send(node, UsageReport(free_bytes, shards))
+        for node in self._detector.contacts:
+            self._messenger.send(node, UsageReport(free_bytes, shards))
 
     def _report_disk(self, led: list[int], *, is_due: bool) -> None:
         """The capacity is a sum of two figures, which must be of the same instant."""

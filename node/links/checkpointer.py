@@ -9,7 +9,6 @@ import json
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from node.broker.version import Capability
 from node.links.ends import Message
 from node.links.interfaces import State, Status
 from node.links.spec import LinkStart
@@ -75,11 +74,6 @@ class Checkpointer:
         self._missed_count = 0
         self._last_loss = (0, "")  # when, and in words
 
-    @property
-    def is_upgraded(self) -> bool:
-        """Whether each possible owner knows `ResumePoint.incarnation` and `sent_end`. Until then they stay None."""
-        return self._start.node.metadata.version >= Capability.INCARNATIONS
-
     def find(self, origin: str) -> ResumePoint | None:
         if self.place is None and (saved := self._saved_point(origin)):
             self.place, self._is_start_saved = saved, True
@@ -118,7 +112,7 @@ class Checkpointer:
 
     def may_send(self, message: Message) -> bool:
         """Whether the next owner would count this message as a possible duplicate. If not, it awaits the next save."""
-        if not self._saved_send_limit < message.number <= self._read_end or not self.is_upgraded:
+        if not self._saved_send_limit < message.number <= self._read_end:
             return True
         saved = self.place and self._saved_point(self.place.origin)
         self._saved_send_limit = max(self._saved_send_limit, (saved and saved.sent_end) or 0)
@@ -135,7 +129,7 @@ class Checkpointer:
             self._send_limit = max(self._read_end, self._inherited_send_limit)
         else:
             self._raise_send_limit(place)
-        checkpoint = _checkpoint_of(place._replace(sent_end=self._send_limit if self.is_upgraded else None))
+        checkpoint = _checkpoint_of(place._replace(sent_end=self._send_limit))
         return replace(status, checkpoint=checkpoint, dropped=self._missed_count)
 
     def _raise_send_limit(self, place: ResumePoint) -> None:

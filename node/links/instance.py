@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import ClassVar, Final, NamedTuple, TypeVarTuple
+from typing import ClassVar, Final, NamedTuple
 
 from cluster.backoff import Backoff
 from cluster.types import METADATA_GROUP
@@ -42,8 +42,6 @@ FAULT_RESTART_MS: Final = 10_000
 REPORT_BACKOFF_MS: Final = (1_000, 60_000)
 TICKET_USER: Final = "link"
 
-Args = TypeVarTuple("Args")
-
 
 class Guard:
     """Keeps a bug in one link from its node: all calls into the link, also those of its sockets, pass through here.
@@ -66,7 +64,7 @@ class Guard:
         self.sockets[socket] = None
         return socket
 
-    def call(self, function: Callable[[*Args], None], *args: *Args) -> None:
+    def call[*Args](self, function: Callable[[*Args], None], *args: *Args) -> None:
         try:
             function(*args)
         except Exception as error:  # noqa: BLE001 - the root of a link's work

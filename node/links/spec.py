@@ -3,7 +3,7 @@
 import hashlib
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import AuthorRecord, LinkProgress
@@ -22,9 +22,6 @@ class Settings(Protocol):
     @property
     def uris(self) -> Sequence[Uri]:
         """All that its links dial, also local ends that the value does not name. Its creator is checked for them."""
-
-
-S = TypeVar("S", bound=Settings)
 
 
 @dataclass(slots=True, frozen=True)

@@ -26,7 +26,7 @@ from node.broker.metadata.policies.policy import Policy, Ranking
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import version_needed_for
 from node.broker.queues import commands
-from node.broker.version import Behaviour, Capability
+from node.broker.version import Behaviour
 from node.control.settings_admission import GROWTH, Verdict
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
@@ -38,7 +38,7 @@ from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
 from node.session.audited_change import AuditedChange
 from node.session.flow_control import charges
-from node.session.pending_requests import Args, T, Task
+from node.session.pending_requests import Task
 from node.session.topology.queue_creation import arguments_command, create_command
 from node.system.cooperative import is_yield_due, yield_to_loop
 
@@ -65,7 +65,7 @@ DEFAULT_AUDIT_DETAIL = Detail("shard", "changed")
 IMPORT_AUDIT_DETAIL = Detail(cause="imported definitions")
 
 MessageCounter = Callable[[Any], int]
-ImportCommand = tuple[T, Command, charges.Charge]
+type ImportCommand[T] = tuple[T, Command, charges.Charge]
 """What a command of an import is about, the command, and the memory that it takes."""
 
 
@@ -183,7 +183,7 @@ class Administration:
         charge = charges.ADMIN_CHANGE if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_ADMIN_CHANGE
         await self._reserve_memory(charge.times(1, size_bytes))
 
-    async def commit_imports(
+    async def commit_imports[T](
         self,
         caller: Caller,
         text: str,
@@ -508,7 +508,6 @@ class Administration:
         await self.catch_up()  # an old roster may seem to have the change already
         if change(host.roster) == host.roster:
             return host.roster
-        await self.require(Capability.ROSTERS)
         done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         request = host.membership.requests.submit(change, done.set_result)
         try:
@@ -570,7 +569,7 @@ class Administration:
 
         return self.run(ask, user=user)
 
-    def run(
+    def run[*Args, T](
         self,
         script: Callable[[Task, *Args], Generator[None, Any, T]],
         *args: *Args,

@@ -87,8 +87,11 @@ class SearchResult(NamedTuple):
     is_complete: bool
 
 
+_OUT_OF_REACH: Final = SearchResult([], 0, is_complete=False)
+
+
 class AuditPages(ShardQuery, about="audit"):
-    """One `SearchResult`, or from release 1.0 one for each stream.
+    """One row, a `SearchResult`.
 
     Args:
         befores: the id below which each mixed stream is searched, and then that for the sections.
@@ -110,11 +113,9 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     rows = heapq.merge(*[list(reversed(outbox.items())) for outbox in outboxes.values()], reverse=True)
     records += await wanted.select((row.text for uid, row in rows if uid < before), before, count + 1)
     query = AuditPages([AUDIT_SHARD], list(wanted), [*befores, before], count + 1)
-    answers, unreachable = await stats.query_shards(query.shards, lambda _: query)
-    parts = [read_row(SearchResult, row) for row in answers]
-    next_id = max([part.next_id for part in parts], default=0)
-    records = _newest_records(records + [record for part in parts for record in part.records], next_id)
-    is_complete = not unreachable and all(part.is_complete for part in parts)
+    answers = (await stats.query_shards(query.shards, lambda _: query)).rows
+    archived, next_id, is_complete = read_row(SearchResult, answers[0]) if answers else _OUT_OF_REACH
+    records = _newest_records(records + archived, next_id)
     if len(records) > count:
         next_id = records[count - 1]["id"]
     # A node of release 1.2 ignores `actor`.

@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata.conditions import Condition, guarded
 from node.management.interfaces import Command, UnansweredError
-from node.session.pending_requests import Args, NoReply, PendingRequests, Script, T, Task
+from node.session.pending_requests import NoReply, PendingRequests, Script, Task
 
 NO_QUORUM_TEXT: Final = "no quorum responded; the change may still be applied"
 CUT_OFF_TEXT: Final = "this node was cut off from the others; check whether the change was applied"
@@ -18,7 +18,7 @@ LOOK_TEXTS: Final = {
 """The same causes, for a request that changes nothing."""
 
 
-def run_script(
+def run_script[*Args, T](
     requests: PendingRequests,
     script: Callable[[Task, *Args], Generator[None, Any, T]],
     *args: *Args,

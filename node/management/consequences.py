@@ -18,7 +18,6 @@ from node.broker.queues.dedup_summary import DISPLACED_IDS_MAX, DISPLACED_MS, ID
 from node.broker.queues.move_room import has_length_limit
 from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.version import Capability
 from node.links.federation.upstreams import UPSTREAM, selected_members
 from node.management.effects.letter_fates import DROPPED, WAITS, Forecast
 from node.management.effects.letter_routes import Doomed, Routed, route_doomed
@@ -191,8 +190,7 @@ def _queue_findings(
         yield Effect.DROPS_MESSAGES, text
     yield from _route_findings(forecast, before, after, held)
     if not before.exclusive:
-        outlasts = view.has_version(before.group, Capability.LASTING_HISTORY)
-        yield from _retention_findings(old, new, held, now_ms, outlasts=outlasts)
+        yield from _retention_findings(old, new, held, now_ms)
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"
     elif (old.priority_max or old.has_quorum_priorities) and new.key_by:
@@ -330,8 +328,7 @@ def _length_losses(old: Settings, new: Settings, held: QueueStats | None) -> Ite
     is_lower = _is_limit_lowered(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
     if is_lower and new.bytes_max < NEVER_REACHED_BYTES and (held is None or held.ready):
         limit = f"max-length-bytes {new.bytes_max:,}"
-        # Only ready messages count. An older release does not tell their part of the size.
-        size_bytes = held and (held.size_bytes if held.ready_bytes is None else held.ready_bytes)
+        size_bytes = held and held.ready_bytes  # only ready messages count
         if size_bytes is None:
             yield _Loss(f"{limit}: its size is not known, and any messages beyond that are {{fate}}", later)
         elif size_bytes > new.bytes_max:
@@ -419,16 +416,17 @@ def _dead_letter_warnings(old: Settings, new: Settings, held: QueueStats | None)
 
 
 def _retention_findings(
-    old: Settings, new: Settings, held: QueueStats | None, now_ms: int, *, outlasts: bool
+    old: Settings, new: Settings, held: QueueStats | None, now_ms: int
 ) -> Iterator[_Finding]:
-    """`outlasts`: the history stays when its setting ends."""
     count = None if held is None else _history_count(held)
     retained = "its retained messages" if count is None else f"its {count:,} retained messages"
     has_history = old.retain_acked if count is None else count  # they may outlast a retention
     if old.retain_acked and not new.retain_acked:
-        fate = "stay until their age ends" if outlasts else "are dropped"
         text = "retain-acked ends: acknowledged messages are no longer retained"
-        yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
+        yield (
+            Effect.ENDS_RETENTION,
+            text if count == 0 else f"{text}, and {retained} stay until their age ends",
+        )
     elif has_history and new.retain_acked and _is_limit_lowered(old.retention_ms or -1, new.retention_ms):
         limit, oldest_ms = (
             f"retain-acked {new.retain_acked}",

@@ -51,13 +51,9 @@ async def ask_disks(queries: Queries, nodes: Collection[str], query: DiskUse) ->
 
 
 def _read(name: str, rows: list[Any] | None) -> StoreSpace:
-    if rows is None:
+    if not rows:
         return StoreSpace(error=f"{name} does not answer: try again when it is up")
-    return (
-        read_row(StoreSpace, rows[0])
-        if rows
-        else StoreSpace(error=f"{name} runs an older release: upgrade it")
-    )
+    return read_row(StoreSpace, rows[0])
 
 
 def _sum_processes(processes: list[StoreSpace]) -> dict[str, Any]:

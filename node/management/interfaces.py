@@ -120,7 +120,7 @@ class QueueStatus:
     Args:
         delayed: messages that are not due yet.
         dead_letters: those that no target queue has accepted yet.
-        letters: deprecated alias of `dead_letters`.
+        letters: the same as `dead_letters`. `warren status` of release 1.2 needs it.
     """
 
     vhost: str

@@ -114,10 +114,10 @@ class LinkChanges:
             check_upstream_access(self._view.metadata, self._creator, vhost, selected)
 
     def set(self, names: ParameterKey, value: Any, *, is_paused: bool = False) -> Command:
-        """For any parameter that was checked. During an upgrade, one of links is only stored, as by the old release."""
+        """For any parameter that was checked."""
         if names[1] == UPSTREAM_SET:
             return self.with_author(names, self.store(names, value))
-        if names[1] not in KINDS or not self._view.has_version(METADATA_GROUP, Capability.LINKS):
+        if names[1] not in KINDS:
             return self.store(names, value)
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
         memo = self._memo_for_change(names, value)
@@ -157,8 +157,6 @@ class LinkChanges:
 
     def with_author(self, names: ParameterKey, command: Command) -> Command:
         """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""
-        if not self._view.has_version(METADATA_GROUP, Capability.AUTHORS):
-            return command
         author = (
             self._creator._replace(permissions=LinkPermissions.ALL)
             if self._is_administrator

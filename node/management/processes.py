@@ -5,7 +5,7 @@ Each function returns the row of a node with one process as it is.
 
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from cluster.roster import node_name_of
 from node.management.interfaces import MemberStatus, MoveStatus, ProcessStatus, ReplicaStatus
@@ -17,8 +17,6 @@ _SHOWN_FIELDS = ("name", "running", "os_pid", "uptime", "mem_used", "mem_limit",
 NODE_WIDE_FIELD = "disk_free"
 """The one sampled number that is the same for all processes of a node. The others add up."""
 _REPLICA_ROLES = ("leader", "voter", "learner")
-
-T = TypeVar("T")
 
 
 def by_node[T](named: Iterable[tuple[str, T]]) -> dict[str, list[T]]:

@@ -10,10 +10,10 @@ with `ask`, `ask_all` or `ask_siblings`. A long answer is awaited while its node
 import asyncio
 import json
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cluster.roster import node_name_of
-from cluster.transport.legacy.queries import from_legacy_form, to_legacy_form
+from cluster.transport.legacy.queries import from_legacy_form
 from cluster.types import Query
 from node.system.cooperative import is_yield_due, map_cooperatively, yield_if_due, yield_to_loop
 
@@ -28,8 +28,6 @@ PING: Final = b'{"about": "ping"}'
 BATCH_ROWS_MAX: Final = 100
 """Rows per batch. Encoding one as JSON takes less than a millisecond."""
 
-Q = TypeVar("Q", bound=Query)
-N = TypeVar("N", bound=NamedTuple)
 Rows = Iterable[Any] | AsyncIterator[list[Any]]
 """What a handler returns: its rows, with None wherever it has worked without a result; or batches of its own size."""
 RowReducer = Callable[[Any], Any] | None
@@ -57,7 +55,7 @@ class Queries:
         self._handlers: dict[str, tuple[Any, Callable[[Any], Rows]]] = {}  # by `about`, with the type
         self._is_late_by_peer: dict[int, bool] = {}  # by peer
 
-    def serve(self, kind: type[Q], handler: Callable[[Q], Rows]) -> None:
+    def serve[Q: Query](self, kind: type[Q], handler: Callable[[Q], Rows]) -> None:
         assert kind.about not in self._handlers
         self._handlers[kind.about] = (kind, handler)
 
@@ -164,7 +162,7 @@ def read_row[N: NamedTuple](kind: type[N], row: Sequence[Any] | None) -> N:
 def _encode(query: Query) -> bytes:
     """A field that has its default is left out."""
     fields = {name: value for name, value in vars(query).items() if value != getattr(type(query), name, ...)}
-    return json.dumps(to_legacy_form({"about": query.about, **fields})).encode()
+    return json.dumps({"about": query.about, **fields}).encode()
 
 
 async def _decode(parts: list[bytes], keep: RowReducer = None) -> list[Any]:

@@ -18,7 +18,6 @@ WAIT_REASONS: Final = {
     Activity.THROTTLING: "",
     Activity.SWITCHING: "",
     Activity.AWAITS_GROUP: "the queues that x-colocate keeps with it are not ready to switch",
-    Activity.AWAITS_UPGRADE: "an upgrade is unfinished: all nodes must be up and run the newest release",
     Activity.AWAITS_ROOM: "a node of the target shard is low on disk: make room there, or cancel the move",
     Activity.AWAITS_MEMORY: "{short} has too little memory for the copy: free some there, or cancel the move",
     Activity.AWAITS_NODES: "the switch needs every node: start or drain {down}",

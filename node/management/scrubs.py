@@ -89,8 +89,7 @@ def answer_scrub(
 async def ask_scrub(queries: Queries, member: int, name: str, query: Scrub) -> ScrubStatus:
     if rows := await queries.ask(member, query):
         return read_row(ScrubStatus, rows[0])
-    why = "does not answer: start it" if rows is None else "runs an older release: upgrade it"
-    return ScrubStatus(error=f"{name} {why}")
+    return ScrubStatus(error=f"{name} does not answer: start it")
 
 
 async def ask_scrubs(queries: Queries, nodes: Collection[str], query: Scrub) -> list[dict[str, Any]]:

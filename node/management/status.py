@@ -16,7 +16,6 @@ from cluster.types import Query, transient_owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
-from node.broker.version import Capability
 from node.config.settings import Config
 from node.management.alarms.context import AlarmContext, ConditionStartTimes
 from node.management.alarms.replicas import describe_divergence
@@ -265,9 +264,7 @@ class CoreStatus:
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:
-        """It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it."""
-        is_upgrading = self._cluster.awaits_upgrade_to(Capability.PROCESSES)
-        return self.own_unready_reason() or (None if is_upgrading else self._siblings.unready_reason())
+        return self.own_unready_reason() or self._siblings.unready_reason()
 
     def own_unready_reason(self) -> str | None:
         """Of this process alone."""

@@ -3,8 +3,6 @@
 Part of the reference codec: every message passes here, so it builds no objects. `properties.py` decodes a header.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from typing import Final

@@ -9,8 +9,6 @@ subclasses of int, float and bytes for the others. So a table has the same bytes
 subclass is equal to the plain value: 1 as `b` equals 1 as `l`, as clients expect when they declare a queue again.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from base64 import encodebytes

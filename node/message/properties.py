@@ -5,8 +5,6 @@ exchanges, special messages, dead letters and administration. Text that is not U
 and encoded again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Final, NamedTuple

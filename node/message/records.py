@@ -3,8 +3,6 @@
 A record is `u32 head length | u32 body length | exchange | routing key | content header payload | body`.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import NamedTuple
 

@@ -7,11 +7,8 @@ A socket waits at most once, and leaves when it is lost. So the node's file desc
 """
 
 from collections import OrderedDict
-from typing import TypeVar
 
 from node.auth.client_address import network_of
-
-Item = TypeVar("Item")
 
 
 class HandshakeQueue[Item]:

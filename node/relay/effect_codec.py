@@ -136,7 +136,7 @@ def _encode_reply(
 
 
 def _encode_slices(slices: Iterable[Slice], numbers: list[int]) -> None:
-    """The delivery count is added to the flag `redelivered`, where release 1.0 takes any number but 0 as true."""
+    """The flag is 0 for a first delivery, and otherwise 1 more than the delivery count."""
     for index, offset, record, count, first_id, redelivery in slices:
         flag, attempts = (1 + redelivery.delivery_count, redelivery.attempts) if redelivery else (0, 0)
         numbers += (index, offset, record, count, first_id, flag, attempts)

@@ -188,7 +188,6 @@ class Bootstrap:
             self._reached_version,
             self._tls.peer_certificate,
             secret=config.cluster_secret.encode(),
-            former_secret=config.former_cluster_secret.encode(),
             cluster_name=config.cluster_name,
             address=str(self._address or ""),
             roster=lambda: local.roster,

@@ -62,7 +62,7 @@ def _warn_of_provider_ca(config: Config) -> None:
         try:
             client_tls_context(config.oauth_ca_file)
         except ProviderError as error:
-            logger.warning("oauth_ca_file: %s, so the node cannot ask the provider", error)
+            logger.warning("%s, so the node cannot ask the provider", error)
 
 
 def _warn_if_not_writable(data: Path) -> None:

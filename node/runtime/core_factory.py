@@ -12,7 +12,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.multiraft.host import HostOptions
 from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.steps import TURN_NS, TurnBudget
-from cluster.replication.version import is_retired_dev_version
+from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
@@ -35,11 +35,7 @@ async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheck
     by_group = {}
     for group in store.groups():
         meta = store.view(group).snapshot_meta()
-        if (
-            meta.index
-            and meta.machine_version <= NEWEST
-            and not is_retired_dev_version(meta.machine_version, NEWEST)
-        ):
+        if meta.index and meta.machine_version <= NEWEST:
             machine = MetadataMachine(node) if group == METADATA_GROUP else QueueMachine(node)
             loaded = by_group[group] = StagedCheckpoint(meta, machine)
             steps, budget = loaded.read(store.rows(group)), TurnBudget(time.perf_counter_ns)
@@ -70,6 +66,7 @@ def make_core(
         dead_node_ms=config.dead_node_timeout_s * 1000,
         marks=dict(marks),
         version=NEWEST,
+        floor=FLOOR,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
         processor_ms=processor_ms,
         work_clock_ns=time.perf_counter_ns,

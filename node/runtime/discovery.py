@@ -1,8 +1,9 @@
 """Discovery: how a node with an empty store finds its cluster.
 
 It inquires at its peers and seeds, and asks one that has a cluster for admission. Otherwise it queries its peers as a
-founder, which older releases understand too. Their replies show whether the cluster is new, or this node has lost its
-disk. This module does the IO; cluster/membership/bootstrap.py decides on a bootstrap.
+founder. Their replies show whether the cluster is new, or this node has lost its disk.
+
+This module does the IO; cluster/membership/bootstrap.py decides on a bootstrap.
 """
 
 import asyncio
@@ -12,10 +13,11 @@ from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import dataclass
 
 from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, choose_cluster
+from cluster.replication.version import OLDER_RELEASE_TEXT
 from cluster.roster import Profile, Roster
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import ANY_NODE_ID, LocalIdentity, TransportError
-from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
+from cluster.transport.join import JoinReply
 from cluster.transport.seeds import NO_ADDRESS_TEXT, NO_ANSWER_TEXT, Answers, Seed, Seeds
 from node.config.addresses import Address
 from node.config.settings import Config
@@ -251,7 +253,7 @@ class Discoverer:
             return (
                 f"waits for a seed that has a cluster: {describe_answers(answers)}{hint if is_silent else ''}"
             )
-        older: Answers = {seed: answer for seed, answer in answers.items() if answer == JOIN_UNSUPPORTED_TEXT}
+        older: Answers = {seed: answer for seed, answer in answers.items() if answer == OLDER_RELEASE_TEXT}
         if older and any(str(reply).startswith(FORMATION_MISMATCH_PREFIX) for reply in replies.values()):
             return f"cannot join: {describe_answers(older)}; or correct the settings: {silent[0]}"
         if silent:

@@ -2,7 +2,7 @@
 
 from functools import cache
 
-from cluster.transport import EXPERIMENTS, GRPCIO_RELEASE
+from cluster.transport import ENGINE_CAN_BE_OFF, EXPERIMENTS
 from cluster.transport import codec as peer_codec
 from cluster.transport.fallback import describe_fallback
 from node.management.interfaces import WarningStatus
@@ -21,7 +21,7 @@ NOT_COMPILED_TEXT = (
 def fallback_warnings() -> tuple[WarningStatus, ...]:
     """They hold until the process ends."""
     warnings = []
-    if text := describe_fallback(GRPCIO_RELEASE, experiments=EXPERIMENTS):
+    if text := describe_fallback(EXPERIMENTS, engine_can_be_off=ENGINE_CAN_BE_OFF):
         warnings.append(WarningStatus("slow_transport", text))
     if not all(each.COMPILED for each in (peer_codec, amqp091_codec, amqp10_codec, stream_codec, sorter)):
         warnings.append(WarningStatus("slow_codec", NOT_COMPILED_TEXT))

@@ -11,9 +11,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from cluster.replication.version import FLOOR
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
-from node.broker.version import Capability
+from node.broker.version import Behaviour
 from node.config.settings import ConfigError
 from node.config.textfile import TextError, read_bytes
 from node.core import NodeCore
@@ -111,8 +112,8 @@ async def load(
     file: DefinitionsFile,
     on_postponed: Callable[[], None] = lambda: None,
 ) -> None:
-    """Import the file as soon as all nodes run this release and a majority answers, unless it was imported before."""
-    reported, version = "", Capability.DEFINITIONS
+    """Import the file as soon as all nodes know its content and a majority answers, unless it was imported before."""
+    reported, version = "", Behaviour(FLOOR)
     while True:
         try:
             await administration.require(version)

@@ -107,7 +107,7 @@ async def admit(
     membership: MembershipManager, health: HealthMonitor, metadata: Group, profile: Profile
 ) -> int:
     """Serve a request for admission; see `cluster.transport.join.Admit`."""
-    if not membership.requests.is_enabled or not metadata.leader:
+    if not metadata.leader:
         return _admit_without_change(membership, health, profile)
     done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
     request = membership.requests.submit(partial(membership.admit, profile=profile), done.set_result)
@@ -128,13 +128,6 @@ def _admit_without_change(membership: MembershipManager, health: HealthMonitor, 
     roster = membership.roster
     member = membership.admit(roster, profile).named(profile.name)
     node = member.id if member is not None and member.id in roster.members else 0
-    if not membership.requests.is_enabled and roster.revision == 0:
-        if node:
-            return node
-        raise ChangeRefused(
-            "the cluster has not reached version 16: "  # as 0.4.0 words it; 16 is a part of 18
-            "nodes can join once all its members are up and run this release"
-        )
     # A node that has only just started cannot know yet whether the namesake is running.
     if node and membership.lifecycle.silent_ms(node, health.clock.now_ms) > health.detector.grace_ms:
         return node

@@ -1,7 +1,7 @@
 """A change in a shard that cannot lack its audit record, although the two are in different logs.
 
 The metadata first gets the intent (node/broker/metadata/audit/trail.py), then the shard its command, and then the
-record replaces the intent. During an upgrade from release 1.1 there is no intent.
+record replaces the intent.
 """
 
 from collections.abc import Callable, Generator
@@ -12,7 +12,6 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.changes import Parts
-from node.broker.version import Capability
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import NoReply, Script, Task
 
@@ -38,13 +37,12 @@ class AuditedChange:
 
     def announce(self, task: Task) -> Script:
         """It waits, so a queue may have moved afterwards. If the request times out here, nothing is changed."""
-        if self._node.has_version(METADATA_GROUP, Capability.AUDIT_INTENTS):
-            self._intent = self._node.next_id()
-            command = audit.note_intent(
-                task.request(METADATA_GROUP, has_deadline=True), self._intent, self._detail
-            )
-            self._node.submit(METADATA_GROUP, self._actor + command)
-            yield
+        self._intent = self._node.next_id()
+        command = audit.note_intent(
+            task.request(METADATA_GROUP, has_deadline=True), self._intent, self._detail
+        )
+        self._node.submit(METADATA_GROUP, self._actor + command)
+        yield
 
     def make(
         self, task: Task, group: int, command: Callable[[int], Parts], count: Callable[[Any], int | None]

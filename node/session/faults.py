@@ -7,13 +7,11 @@ because a node must not go on with a wrong copy.
 
 from collections.abc import Callable
 from traceback import walk_tb
-from typing import ClassVar, Final, Protocol, TypeVarTuple
+from typing import ClassVar, Final, Protocol
 
 from cluster.interfaces import DamagedRow, StoreDamage
 from node.errors import InternalError
 from node.session.interfaces import Fault, Output
-
-Args = TypeVarTuple("Args")
 
 CONNECTION, LINK, REQUEST, NODE = OWNER_KINDS = "connection", "link", "request", "node"
 UNEXPECTED: Final = "unexpected"
@@ -44,7 +42,7 @@ class Faults:
         self.last: tuple[int, str] | None = None
         self.on_damage: Callable[[Exception], object] | None = None
 
-    def guard(self, owner: Owner | None, work: Callable[[*Args], object], *args: *Args) -> None:
+    def guard[*Args](self, owner: Owner | None, work: Callable[[*Args], object], *args: *Args) -> None:
         """Call `work` within the boundary. The message path has a `try` of its own, which costs no call."""
         try:
             work(*args)

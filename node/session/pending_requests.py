@@ -9,7 +9,7 @@ client's requests, one after the other. `PendingRequests.run` starts any other, 
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Generator
-from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, TypeVarTuple
+from typing import Any, Concatenate, Final, Protocol
 
 from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
@@ -20,15 +20,11 @@ from node.session.clients.timers import BUCKET_MS, Timers
 from node.session.faults import Faults, Owner
 from node.session.interfaces import NodeInterface
 
-Script = Generator[None, Any]
+type Script = Generator[None, Any]
 """A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
 
 SHELL_PSEUDO_GROUP: Final = -1
 """In place of a group: the request is an output for the shell."""
-
-Args = TypeVarTuple("Args")
-Fields = ParamSpec("Fields")
-T = TypeVar("T")
 
 
 class NoReply(Exception):
@@ -183,7 +179,7 @@ class Task:
         """Open a request to `group`, and return its id. The script must submit the command next."""
         return self.requests.issue(self, group, has_deadline=has_deadline)
 
-    def ask(
+    def ask[**Fields](
         self,
         group: int,
         command: Callable[Concatenate[int, Fields], tuple[bytes, ...]],
@@ -227,7 +223,7 @@ class Task:
         """Pause between two portions of work. A script that expects a change waits for its signal instead."""
         return self.wait(Signal(), 0)
 
-    def shield(
+    def shield[*Args, T](
         self,
         script: Callable[[Task, *Args], Generator[None, Any, T]],
         *args: *Args,
@@ -288,7 +284,7 @@ class PendingRequests:
     def __len__(self) -> int:
         return len(self._open) + sum(map(len, self.waits.values()))
 
-    def run(
+    def run[*Args](
         self,
         script: Callable[[Task, *Args], Script],
         *args: *Args,

@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster.backoff import Backoff
 from node.session.clients.timers import Timer
-from node.session.pending_requests import Args, PendingRequests, Script, Task
+from node.session.pending_requests import PendingRequests, Script, Task
 
 RETRY_MS_MIN: Final = 50
 RETRY_MS_MAX: Final = 5_000
@@ -26,7 +26,7 @@ class Worker:
         self._backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
         self.is_busy = False
 
-    def run(self, script: Callable[[Task, *Args], Script], *args: *Args) -> None:
+    def run[*Args](self, script: Callable[[Task, *Args], Script], *args: *Args) -> None:
         """Do nothing while `is_busy`. So a script looks for more work before it returns."""
         if not self.is_busy:
             self.is_busy = True

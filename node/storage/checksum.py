@@ -1,6 +1,5 @@
 """The checksum of everything in the store: 32 bits of XXH3, several times cheaper than CRC-32 (ADR 18)."""
 
-import zlib
 from collections.abc import Callable, Iterable, Sequence
 
 import xxhash
@@ -27,25 +26,9 @@ def checksum_of_joined(pieces: Iterable[Buffer], *, after: int) -> int:
 
 
 def matches(value: int, *parts: Buffer) -> bool:
-    """Verify a stored checksum. Rows of format 4 and below have a CRC-32, which is accepted too."""
-    return value == checksum(*parts) or value == _crc32(*parts)
+    return value == checksum(*parts)
 
 
 def matches_pieces(value: int, parts: Sequence[Buffer], pieces: Callable[[], Iterable[Buffer]]) -> bool:
     """Like `matches` with one more part, which is read in pieces and is never in memory as a whole."""
-    state = xxhash.xxh3_64(seed=checksum(*parts))
-    for piece in pieces():
-        state.update(piece)
-    if value == state.intdigest() & _MASK:
-        return True
-    crc = _crc32(*parts)
-    for piece in pieces():
-        crc = zlib.crc32(piece, crc)
-    return value == crc
-
-
-def _crc32(*parts: Buffer) -> int:
-    value = 0
-    for part in parts:
-        value = zlib.crc32(part, value)
-    return value
+    return value == checksum_of_joined(pieces(), after=checksum(*parts))

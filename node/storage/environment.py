@@ -39,8 +39,8 @@ from node.system import copy_on_write
 
 FORMAT = 6
 """It has no checksum, so no later format may differ from it in only one bit. The next one is 8."""
-OLDER_FORMATS = ("3", "4", "5")
-"""Directories of these formats get the present one when opened (migration.py). Older programs cannot read them then."""
+OLDER_FORMAT = "5"
+"""That of release 0.1. Such a directory gets the present one when opened (migration.py), for good."""
 MAP_BYTES = 1 << 40
 """Address space, not disk space: the file grows as it is used. The node watches the free disk space by itself."""
 BOOT_STEP_MAX = 1 << 22
@@ -279,7 +279,7 @@ class Environment:
             owner = {b"cluster": cluster, b"node": node, b"uuid": str(uuid.uuid4())}
             start = {b"boot": "0", b"groups": "0", b"journal": ""}
             self.meta.put({b"format": str(FORMAT), **owner, **start})
-        elif stored_format in OLDER_FORMATS:
+        elif stored_format == OLDER_FORMAT:
             from node.storage.migration import migrate  # noqa: PLC0415 - a store needs it once at most
 
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))

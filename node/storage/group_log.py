@@ -16,7 +16,7 @@ from heapq import merge
 from io import BytesIO
 from itertools import groupby, islice
 from time import perf_counter
-from typing import Any, TypeVar
+from typing import Any
 
 import lmdb
 
@@ -43,8 +43,6 @@ _HOLLOW = int(EntryKind.HOLLOW)
 INDEXED_ROWS_MAX = 4096
 """More rows of one write are indexed only when one is read. LMDB mostly has them by then."""
 
-RowKey = TypeVar("RowKey")
-Value = TypeVar("Value")
 Overlay = dict[int, tuple[int, Entry | RowLocation]]
 """Entries that LMDB lacks, by index: the number of the write, and the entry, or its location once it is durable."""
 

@@ -1,4 +1,4 @@
-"""Migrates data directories of earlier formats. Their journals had no stamps, and their meta rows no checksums.
+"""Migrates a data directory of format 5. Its journal had no stamps, and its meta rows no checksums.
 
 The old journal is first flushed into LMDB, by the rules of its own format. One transaction then changes the format,
 and only after it are the journal's files recreated. So a crash at any point leaves an intact directory of one
@@ -65,7 +65,7 @@ class LegacyDirectory:
     def records(self, seed: bytes, flushed: int) -> list[ReplayedRecord]:
         """All records that LMDB lacks, in order.
 
-        These formats cannot tell whether their last record is torn or damaged. It counts as torn, as it did then.
+        That format cannot tell whether its last record is torn or damaged. It counts as torn, as it did then.
 
         Raises:
             DamagedStore: a record is missing, and a later one was begun.

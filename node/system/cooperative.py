@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 from time import perf_counter
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 TIME_SLICE_S: Final = 0.001
@@ -23,9 +23,6 @@ BATCH_SIZE: Final = 10
 """Items between two readings of the clock."""
 CHEAP_BATCH_SIZE: Final = 200
 """The same for items that take less than a microsecond."""
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 class _TimeSlice:

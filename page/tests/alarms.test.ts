@@ -7,9 +7,9 @@ import { en } from "../src/i18n/en";
 test("a node that is down comes first, and an alarm of several nodes is listed once", () => {
   const leader = { name: "no_leader", text: "group 3 has no leader" };
   const nodes = [
-    { name: "n1", running: true, alarms: [{ ...leader, since_ms: 9 }, { name: "disk", text: "2 MiB are free", since_ms: 5 }] },
+    { name: "n1", running: true, alarms: [{ ...leader, since_ms: 9, down: [] }, { name: "disk", text: "2 MiB are free", since_ms: 5, down: [] }] },
     { name: "n2", running: false },
-    { name: "n3", running: true, alarms: [{ ...leader, since_ms: 7 }] },
+    { name: "n3", running: true, alarms: [{ ...leader, since_ms: 7, down: [] }] },
   ];
   assert.deepEqual(mergeAlarms(nodes, en.alarms), [
     { name: "node_down", text: "Node n2 is unreachable.", nodes: [], since_ms: null },

@@ -20,6 +20,6 @@ test("a voter that is down or not there counts, a learner does not", () => {
 
 test("a small cluster lacks replicas only if its nodes say so", () => {
   const cluster = { replicas: 3, members: [{ state: "active" }, { state: "joining" }] as Member[] };
-  const alarms = [{ name: "few_replicas", text: "", since_ms: 0 }];
+  const alarms = [{ name: "few_replicas", text: "", since_ms: 0, down: [] }];
   assert.deepEqual([replicasWanted(cluster, []), replicasWanted(cluster, [{ name: "n1", running: true, alarms }])], [1, 3]);
 });

@@ -107,12 +107,11 @@ def test_restore_takes_the_key_from_a_variable_and_needs_none_once_there_is_data
     "saved",
     [
         TEXT.replace("\n", "\r\n").encode("utf-8-sig"),
-        TEXT.replace("\n", "\r\n").encode("utf-16"),
-        f"{OTHER_TEXT}\n\ufeff{TEXT}".encode(),
+        f"{OTHER_TEXT}\n{TEXT}".encode(),
         f"AGE-PLUGIN-YUBIKEY-1QQ\nAGE-SECRET-KEY-PQ-1QQ\n  {PRIVATE} # ours".encode(),
         f'"{PRIVATE.lower()}"'.encode(),
     ],
-    ids=["BOM and CRLF", "UTF-16", "joined", "other kinds", "quoted"],
+    ids=["BOM and CRLF", "joined", "other kinds", "quoted"],
 )
 def test_identity_files_as_people_save_them(tmp_path: Path, saved: bytes) -> None:
     (tmp_path / "key").write_bytes(saved)

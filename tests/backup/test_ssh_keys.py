@@ -64,7 +64,7 @@ def test_no_key_is_taken_for_a_comment(between: str) -> None:
 
 
 SAVED = {
-    "UTF-16 and CRLF": PRIVATE.replace("\n", "\r\n").encode("utf-16"),
+    "BOM and CRLF": PRIVATE.replace("\n", "\r\n").encode("utf-8-sig"),
     "indented": textwrap.indent(PRIVATE, "  ").rstrip().encode(),
     "one line": PRIVATE.replace("\n", " ").encode(),
     "escaped": repr(PRIVATE).encode(),

@@ -64,6 +64,7 @@ from node.message.ids import MessageIds
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.golden_mqtt import make_mqtt_command
+from tests.broker.old_commands import get_one
 from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.timelines import one_timeline
 
@@ -454,7 +455,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (2, lambda rng: commands.requeue_unsent(*_deliveries(rng))),
     (
         4,
-        lambda rng: commands.get_one(
+        lambda rng: get_one(
             1, rng.randint(1, 3), rng.randint(CONSUMERS, CONSUMERS + 2), rng.choice(list(QUEUES))
         ),
     ),

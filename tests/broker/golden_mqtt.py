@@ -7,6 +7,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands import Parts, QueueConfig
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.retained import UNDATED, Date
+from tests.broker.old_commands import list_sessions
 from tests.broker.queues.driver import enqueue, packed
 
 VHOSTS = (1, 1, 1, 2)
@@ -99,7 +100,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random, int], Parts]], ...] = (
     (2, lambda rng, _: mqtt.wills_done(rng.randint(1, 20))),
     (2, lambda rng, _: mqtt.delete_session(1, rng.choice(VHOSTS), rng.choice(CLIENTS))),
     (1, lambda *_: mqtt.drop_vhost(2)),
-    (1, lambda *_: mqtt.list_sessions(1, 0, "", 3)),
+    (1, lambda *_: list_sessions(1, 0, "", 3)),
     (1, lambda *_: mqtt.read_retained(1, 1, ["#"], (0, ""))),
     (1, lambda *_: mqtt.list_topics(1, 1, None, "", 3)),
 )

@@ -9,6 +9,7 @@ from node.broker.queues.commands.admin import extend_expiries
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from tests.broker.old_commands import get_one
 
 RULES: tuple[Table, ...] = (
     {},
@@ -63,7 +64,7 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
         commands.requeue(uid + 1, [(1, 2)], failed=False, due_ms=ts + 700),
         commands.discard(uid + 1, [(1, 1)]),
         commands.close_session(1, uid + 1),
-        commands.get_one(1, 1, uid + 2, uid),
+        get_one(1, 1, uid + 2, uid),
     ]
     if is_upgraded:
         steps.append(commands.change_queue(1, uid, 1, second) + commands.backfill(uid, 1, index, [traits]))

@@ -10,6 +10,7 @@ from node.broker.queues.replay.commands import Period, cancel_replay, drop_histo
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from tests.broker.old_commands import get_one
 
 KINDS: tuple[Table, ...] = (
     {},
@@ -44,7 +45,7 @@ def make_replay_commands(rng: random.Random, ts: int) -> Parts:
         newer,
         commands.requeue(uid, [(1, 99)], failed=True),
         commands.set_read_ahead(uid, 1),
-        commands.get_one(1, 1, uid + 1, uid),
+        get_one(1, 1, uid + 1, uid),
         start_replay(
             1, uid, Period(ts + rng.randrange(1000)), token=rng.randrange(3), is_dry_run=rng.random() < 0.3
         ),

@@ -10,6 +10,7 @@ from node.broker.queues.state.books import Exit
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from tests.broker.old_commands import get_one
 
 COUNT = 4
 DELAY_MS = 3_000
@@ -56,7 +57,7 @@ def _resumed_load(rng: random.Random, uid: int) -> Parts:
 def _deletion_if_empty(uid: int) -> Parts:
     """A queue stays, first for a message that a client holds, and then for delayed ones."""
     made = _create(uid, {}) + _enqueue(uid, MessageOptions())
-    made += commands.get_one(1, 1, uid, uid) + commands.purge(1, uid)
+    made += get_one(1, 1, uid, uid) + commands.purge(1, uid)
     made += commands.delete_queue(1, uid, if_unused=False, if_empty=True, counts_all=True)
     made += _enqueue(uid, MessageOptions(delay_ms=DELAY_MS))
     return made + commands.delete_queue(1, uid, if_unused=False, if_empty=True)

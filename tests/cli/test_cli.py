@@ -83,7 +83,7 @@ def test_something_else_answers_gives_one_line_and_one(capsys: pytest.CaptureFix
         thread = threading.Thread(target=echo)
         thread.start()
         where = f"127.0.0.1:{server.getsockname()[1]}"
-        code, error = run(capsys, "status", "--http", where)
+        code, error = run(capsys, "status", "--url", where)
         thread.join()
     assert (code, error) == (1, f"warren: no node answers at http://{where}: GET /status HTTP/1.1")
 

@@ -11,7 +11,7 @@ import pytest
 
 from node.cli import api_client
 from node.cli.api_client import ApiClient
-from node.cli.http_client import Target
+from node.cli.http_client import RequestError, Target
 from node.cli.main import main
 from node.cli.output import table, without_passwords
 from node.cli.passwords import read_password
@@ -57,7 +57,6 @@ def test_default_user_logs_in_within_the_container_of_a_node(
         ("queues purge orders", "DELETE /api/queues/%2F/orders/contents?count=true"),
         ("queues pause orders", "PUT /api/queues/%2F/orders/pause"),
         ("queues resume orders", "DELETE /api/queues/%2F/orders/pause"),
-        ("queues continue orders", "DELETE /api/queues/%2F/orders/pause"),
         (
             "exchanges declare shop --type topic",
             (
@@ -342,8 +341,8 @@ def test_names_cannot_steer_the_terminal() -> None:
     assert lines == ["NAME      N", "a\\x1b[2J  1", "주문      2"]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
-def test_a_piped_password_is_the_same_in_each_encoding(
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_a_piped_password_is_the_same_with_a_byte_order_mark(
     monkeypatch: pytest.MonkeyPatch, encoding: str
 ) -> None:
     """PowerShell writes a byte order mark into a pipe."""
@@ -351,19 +350,13 @@ def test_a_piped_password_is_the_same_in_each_encoding(
     assert read_password("anna") == "größe"
 
 
-def test_the_password_that_an_earlier_release_stored_is_tried_second(
-    peer: type[Peer], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "cp1252"])
+def test_a_piped_password_in_another_encoding_is_refused(
+    monkeypatch: pytest.MonkeyPatch, encoding: str
 ) -> None:
-    """It has the byte order mark of its file."""
-    (tmp_path / "password").write_text("c\n", encoding="utf-8-sig")
-    where = ApiClient(None).target.where
-    monkeypatch.delenv("WARREN_URL")
-    monkeypatch.setenv("WARREN_DEFAULT_PASSWORD_FILE", str(tmp_path / "password"))
-    api = ApiClient(None)
-    api.target = api.target._replace(where=where)
-    peer.responses = [(401, '{"reason":"Login failed"}'), (200, "[]")]
-    assert api.target.password == "c"
-    assert (api.get("users"), api.target.password) == ([], "\ufeffc")
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("5 €\r\n".encode(encoding))))
+    with pytest.raises(RequestError, match=r"standard input.*save it as UTF-8"):
+        read_password("anna")
 
 
 def test_default_user_may_come_from_the_variables_of_rabbitmq(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -445,7 +438,7 @@ def test_busy_keys_are_listed_with_and_without_a_holder(
     assert held.isprintable()
 
 
-def test_queues_of_an_older_release_are_not_listed_as_streams(
+def test_queues_of_rabbitmq_are_not_listed_as_streams(
     peer: type[Peer], capsys: pytest.CaptureFixture[str]
 ) -> None:
     peer.responses = [(200, '[{"name": "orders", "type": "classic"}]')]
@@ -456,7 +449,6 @@ def test_queues_of_an_older_release_are_not_listed_as_streams(
 def test_list_of_links_names_those_whose_creator_is_unchecked(
     peer: type[Peer], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """An earlier release does not send that field."""
     row: dict[str, object] = {"component": "shovel", "state": "running", "reason": "", "last_error": ""}
     row |= dict.fromkeys(("lag", "backlog", "stalled_s"), 0)
     marks = {"token": {"unchecked_creator": True}, "stored": {"unchecked_creator": False}, "old": {}}

@@ -239,7 +239,7 @@ def test_password_comes_from_a_pipe_or_from_a_file_at_each_use(
     monkeypatch.chdir(tmp_path)
     run("context", "add", "filed", "--url", other.url, "--user", "ben", "--password-file", "password")
     monkeypatch.chdir("/")
-    (tmp_path / "password").write_bytes("second\r\n".encode("utf-16"))
+    (tmp_path / "password").write_bytes("second\r\n".encode("utf-8-sig"))
     run("users", "--context", "filed")
     assert other.logins == {f"anna:{PASSWORD}", "ben:second"}
 
@@ -262,7 +262,7 @@ def test_tls_files_serve_their_context_only(run: Run, tmp_path: Path) -> None:
             site.redirects_to = other.url
             code, _, said = run("users")
         assert (code, other.requests) == (1, [])
-        assert f"redirects to {other.url}" in said
+        assert f"redirects to '{other.url}/" in said
 
 
 @pytest.mark.parametrize(
@@ -272,7 +272,10 @@ def test_tls_files_serve_their_context_only(run: Run, tmp_path: Path) -> None:
         ("context add http://a:s3cr@b --url {url}", "the name of a context has"),
         ("context add a --url http://a:s3cr/t@b", "--url: expected http://user:password@host:port"),
         ("context add a --url {url} --ca-file {file}", "--url must begin with https://"),
-        ("context add a --url https://127.0.0.1 --ca-file {file}", "--ca-file: must have certificates"),
+        (
+            "context add a --url https://127.0.0.1 --ca-file {file}",
+            f"--ca-file: {__file__} must have certificates",
+        ),
         ("context add a --url https://127.0.0.1 --key-file {file}", "--key-file needs --certificate-file"),
         ("context add a --url {url} --password-file {file}", "a password needs a user"),
         ("context add a --url {url} --user a --password-file {file}.no", "--password-file: cannot read"),

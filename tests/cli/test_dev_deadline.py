@@ -17,7 +17,7 @@ def test_votes_that_move_are_progress_but_not_twice(monkeypatch: pytest.MonkeyPa
 
     def check(now_s: float, votes: int) -> None:
         clock.monotonic = lambda: now_s
-        waiting.check(child, {"members": [{"votes": votes}], "alarms": []})
+        waiting.check(child, {"members": [{"votes": votes, "processes": []}], "moves": [], "alarms": []})
 
     for now_s, votes in ((50, 1), (100, 2), (150, 1)):
         check(now_s, votes)

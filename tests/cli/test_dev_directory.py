@@ -1,6 +1,7 @@
 """The names, ports and settings that `warren dev` gives its nodes."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -97,3 +98,14 @@ def test_a_bad_primary_is_refused_without_its_password() -> None:
     with pytest.raises(ConfigError, match="--standby-of: must begin with https") as refusal:
         normalize_primary_urls("anna:sesame@east.example.com:15672")
     assert "sesame" not in str(refusal.value)
+
+
+def test_a_file_with_the_keys_of_release_1_2_loads(tmp_path: Path) -> None:
+    """`--restart` and `--add` take the file as it is stored."""
+    directory = DevDirectory(tmp_path)
+    directory.make_secret()
+    directory.write_config("n1", replace(PORTS, has_tls=True), founders=["n1"], members=["n1"])
+    file = directory.config_file("n1")
+    written = load(file, {})
+    file.write_text(file.read_text().replace("_ca_file = ", "_authority_file = "))
+    assert load(directory.updated_config_file("n1"), {}) == written

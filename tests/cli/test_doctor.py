@@ -46,11 +46,13 @@ def test_doctor_says_what_it_has_not_checked(peer: type[Peer], capsys) -> None:
 
 
 @pytest.mark.parametrize("words", [["doctor"], ["debug-bundle", "b.zip"]])
-def test_older_node_is_no_success(peer: type[Peer], capsys, tmp_path: Path, monkeypatch, words) -> None:
+def test_broker_without_the_route_is_no_success(
+    peer: type[Peer], capsys, tmp_path: Path, monkeypatch, words
+) -> None:
     monkeypatch.chdir(tmp_path)
     peer.responses.append(NOT_FOUND)
     assert main(words) == 1
-    assert "older release" in capsys.readouterr().err and not list(tmp_path.iterdir())
+    assert capsys.readouterr().err.count("\n") == 1 and not list(tmp_path.iterdir())
 
 
 def test_bundle_is_bounded_and_outlasts_a_failed_part(peer: type[Peer], tmp_path: Path, monkeypatch) -> None:

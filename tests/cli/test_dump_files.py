@@ -82,6 +82,7 @@ def test_file_is_read_as_people_save_it(tmp_path: Path, text: str, encoding: str
         (f"{TWO}\nhello\n".encode(), "line 2: it is not JSON"),
         ('{"payload": "Zoë"}'.encode("latin-1"), "line 1: it is not UTF-8"),
         (TWO.encode("utf-16"), "line 1: it is not UTF-8"),
+        (TWO.encode("utf-16-le"), "line 1: it is not UTF-8"),
         (b'{"payload":' + b"[" * 3000, "line 1: it nests too deep"),
         (b" " * 7000, "line 1: it is too long"),
         (b"\x1f\x8b\x08", "unpack it if it is compressed"),

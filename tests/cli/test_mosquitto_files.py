@@ -38,7 +38,7 @@ def test_the_api_takes_no_other_hash() -> None:
 
 
 def test_comments_blanks_and_windows_change_nothing() -> None:
-    untidy = f"# users: all\r\n\r\n  ann :\t{HASHES['pbkdf2']} \r\n{ANN}".encode("utf-16")
+    untidy = f"# users: all\r\n\r\n  ann :\t{HASHES['pbkdf2']} \r\n{ANN}".encode("utf-8-sig")
     assert parse_passwords(decode(untidy, "f"), "f") == parse_passwords(ANN, "f")
 
 

@@ -11,7 +11,7 @@ from node.cli.http_client import Request, RequestError, Target, send_request
 
 
 class Server(HTTPServer):
-    """It redirects the paths of `moved`, and wants a login for `/private`."""
+    """It redirects the paths of `moved`."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -29,8 +29,7 @@ class Handler(BaseHTTPRequestHandler):
     def handle_request(self) -> None:
         has_password = "Authorization" in self.headers
         self.server.requests.append((self.path, has_password))
-        status = 401 if self.path == "/private" and not has_password else 200
-        status, location = self.server.moved.get(self.path, (status, ""))
+        status, location = self.server.moved.get(self.path, (200, ""))
         self.send_response(status)
         self.send_header("Location", location)
         self.end_headers()
@@ -53,26 +52,28 @@ def serving() -> Iterator[Server]:
             thread.join()
 
 
-@pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
-def test_password_stays_with_its_server(status: int) -> None:
+@pytest.mark.parametrize(
+    ("method", "status"),
+    [("GET", 301), ("GET", 302), ("GET", 308), ("POST", 303), ("POST", 307), ("PUT", 301)],
+)
+def test_redirect_is_an_error_and_nothing_reaches_its_target(method: str, status: int) -> None:
     with serving() as own, serving() as other:
-        own.moved = {
-            "/a": (status, "/b"),
-            "/b": (status, f"{other.url}/c"),
-            "/d": (status, f"{other.url}/private"),
-        }
-        other.moved = {"/c": (status, "/public")}
-        assert own.send("GET", "/a") == 200
-        with pytest.raises(RequestError, match=f"{own.url} redirects to {other.url}, and no password"):
-            own.send("GET", "/d")
-    assert own.requests == [("/a", True), ("/b", True), ("/d", True)]
-    assert other.requests == [("/c", False), ("/public", False), ("/private", False)]
-
-
-@pytest.mark.parametrize(("method", "status"), [("POST", 302), ("POST", 307), ("PUT", 301)])
-def test_redirected_change_does_not_pass_for_done(method: str, status: int) -> None:
-    with serving() as own:
-        own.moved = {"/a": (status, "/b")}
-        with pytest.raises(RequestError, match="redirects to"):
+        own.moved = {"/a": (status, f"{other.url}/b")}
+        with pytest.raises(RequestError, match=f"{own.url} redirects to '{other.url}/b', and no redirect"):
             own.send(method, "/a")
-    assert own.requests == [("/a", True)]
+    assert (own.requests, other.requests) == ([("/a", True)], [])
+
+
+@pytest.mark.parametrize("location", ["login?token=t", "//anna:hunter2@{}/api/login#t"])
+def test_error_has_the_whole_address_without_its_secrets(location: str) -> None:
+    with serving() as own:
+        own.moved = {"/api/a": (302, location.format(own.url.removeprefix("http://")))}
+        with pytest.raises(RequestError, match=f"redirects to '{own.url}/api/login', "):
+            own.send("GET", "/api/a")
+    assert own.requests == [("/api/a", True)]
+
+
+def test_location_of_a_created_entity_is_no_redirect() -> None:
+    with serving() as own:
+        own.moved = {"/a": (201, "/b")}
+        assert own.send("POST", "/a") == 201

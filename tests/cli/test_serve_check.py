@@ -17,6 +17,7 @@ from node.storage.roster_file import NO_SECRET_TEXT, StoredRoster, write_roster
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 SECRET = 'cluster_secret = "0123456789abcdef"\n'
+WITH_WARNING = 'sso_client_secret = "unused"\n'
 TLS = 'amqps = "127.0.0.1:5671"\ntls_certificate_file = "certs/n1.pem"\n'
 QUEUE = {"vhost": "shop", "name": "orders", "durable": True}
 
@@ -83,7 +84,7 @@ def test_good_settings_pass_in_silence(settings: str, capsys: pytest.CaptureFixt
 def test_bad_settings_get_one_line_and_two(
     settings: str, error: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    code, said = check(capsys, f"rejoin = true\n{settings}")
+    code, said = check(capsys, f"{WITH_WARNING}{settings}")
     assert (code, said.count("\n")) == (2, 1)
     assert error in said
 
@@ -187,10 +188,10 @@ def test_definitions_may_rely_on_the_settings(capsys: pytest.CaptureFixture[str]
 def test_what_a_start_survives_is_a_warning(capsys: pytest.CaptureFixture[str]) -> None:
     definitions = {"queues": [QUEUE], "exchanges": [{"vhost": "/", "name": "odd", "type": "x-odd"}]}
     code, said = check(
-        capsys, f'{SECRET}seeds = "127.0.0.1:1"\nrejoin = true\n{with_definitions(definitions)}'
+        capsys, f'{SECRET}seeds = "127.0.0.1:1"\n{WITH_WARNING}{with_definitions(definitions)}'
     )
-    retired, vhost, exchange = said.splitlines()
+    setting, vhost, exchange = said.splitlines()
     assert code == 0
-    assert "rejoin has no effect" in retired
+    assert "single sign-on is off" in setting
     assert "only if the cluster has the vhost 'shop'" in vhost
     assert "left out" in exchange

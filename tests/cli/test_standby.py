@@ -72,7 +72,7 @@ def run(line: str, *answers: Json | tuple[int, str]) -> int:
         (standby(age_ms=400_000, is_too_old=True), 3, "(6 min old)"),
         (standby(state="stopped", error="another cluster"), 3, "stopped following"),
         (standby(state="unknown", instant_ms=None), 3, "start n1"),
-        (copying(copied_bytes=3 << 20), 3, "3.0 MiB of its first copy"),
+        (copying(copied_bytes=3 << 20), 3, "3 MiB of its first copy"),
         (primary(standbys=[WEST]), 0, "west is 2.1 s behind"),
         (primary(standbys=[WEST | {"is_too_old": True}]), 3, "warren standby forget west"),
         (primary(predecessor=PLANNED, has_replicas=False), 3, "2 of 5 groups"),
@@ -151,8 +151,9 @@ def test_standby_that_is_unknown_cannot_be_forgotten(capsys: pytest.CaptureFixtu
 
 def test_status_of_a_node_names_its_role_once_there_are_two_sites() -> None:
     status: Json = {"is_ready": False, "cluster": "shop", "node": "n1", "version": "1", "queue_count": 0}
-    status |= dict.fromkeys(("connections", "channels", "uptime_s"), 0)
-    status |= {key: [] for key in ("members", "shards", "queues", "alarms")}
+    status |= dict.fromkeys(("connections", "channels", "uptime_s", "failures_tolerated"), 0)
+    status |= dict.fromkeys(("standby", "scrub"))
+    status |= {key: [] for key in ("members", "shards", "queues", "alarms", "warnings", "memory")}
     assert "role" not in render(status) + render(status | {"standby": primary()})
     assert "role: retired for west" in render(status | {"standby": retired()})
     unasked = [{"name": "n2", "is_up": False}]

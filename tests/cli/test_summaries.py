@@ -5,20 +5,21 @@ from typing import Any
 
 import pytest
 
-from node.cli.main import main
 from node.cli.output import wrap
 from node.cli.queue_summary import summarize_queue
 from node.cli.status_summary import summarize_status
-from tests.cli.http_peer import NOT_FOUND, Peer, peer
+from tests.cli.http_peer import Peer, peer
 from tests.cli.terminal import run_in_terminal
 from tests.management.api.client import ApiDriver
 
 __all__ = ["peer"]
 
+MEMBER = {"name": "n1", "is_up": True, "address": "a:1", "state": "active", "note": "", "processes": []}
 STATUS: dict[str, Any] = {
     "node": "n1", "cluster": "shop", "version": "1", "is_ready": True, "connections": 1, "uptime_s": 9,
-    "members": [{"name": "n1", "is_up": True, "address": "a:1"}], "shards": [{"leader": "n1"}], "alarms": [],
+    "members": [MEMBER], "shards": [{"leader": "n1"}], "alarms": [],
     "queues": [], "queue_count": 0,
+    "failures_tolerated": 0, "moves": [], "warnings": [], "standby": None, "scrub": None,
 }  # fmt: skip
 
 
@@ -59,7 +60,7 @@ def test_all_is_not_well_before_an_alarm_is_raised(fields: dict[str, Any], first
 
 
 def three_nodes(**peer_alarms: list[dict[str, Any]]) -> dict[str, Any]:
-    members = [{"name": name, "is_up": True, "address": "a:1"} for name in ("n1", "n2", "n3")]
+    members = [MEMBER | {"name": name} for name in ("n1", "n2", "n3")]
     return STATUS | {"members": members, "peer_alarms": peer_alarms}
 
 
@@ -97,15 +98,6 @@ def test_node_that_waits_for_its_cluster_claims_nothing_about_it() -> None:
         STATUS | {"is_ready": False, "failures_tolerated": 0, "members": STATUS["members"] * 2}
     )
     assert "queues" not in summary
-
-
-def test_older_node_is_not_said_to_lack_the_sampled_queue(
-    peer: type[Peer], capsys: pytest.CaptureFixture[str]
-) -> None:
-    peer.responses += [NOT_FOUND, (200, "{}"), NOT_FOUND, NOT_FOUND]
-    assert [main(["queues", "keys", "jobs", "--by", "type"]) for _ in range(2)] == [1, 1]
-    older, missing = capsys.readouterr().err.splitlines()
-    assert "cannot take samples" in older and "there is no queue 'jobs'" in missing
 
 
 def test_a_command_is_never_broken() -> None:

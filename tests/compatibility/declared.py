@@ -3,7 +3,7 @@
     python -P declared.py SOURCES
 
 It runs in a process of its own, because the modules of a release have the same names as the present ones. So it must
-work with the modules of every release, and imports nothing else of this repository.
+work with the modules of the last release too, and imports nothing else of this repository.
 """
 
 import argparse
@@ -83,9 +83,9 @@ def _command(words: str, parser: argparse.ArgumentParser) -> Iterator[str]:
 
 
 def settings() -> Iterator[str]:
-    config = _first_module("node.config.settings", "node.config")
+    config = importlib.import_module("node.config.settings")
     fields = config.Config.model_fields
-    yield from (f"setting {name}" for name in getattr(config, "setting_names", lambda: fields)())
+    yield from (f"setting {name}" for name in config.setting_names())
     tried = [f"{name.upper()}={value}" for name, field in fields.items() for value in _values(name, field)]
     for assignment in (*tried, *FOREIGN):
         name, _, value = f"WARREN_{assignment}".partition("=")
@@ -119,16 +119,7 @@ def alarms(sources: Path) -> Iterator[str]:
 
 
 def log_areas() -> Iterator[str]:
-    if logs := _first_module("node.system.logs", "node.logs"):
-        yield from (f"log-area {area}" for area in logs.AREAS)
-
-
-def _first_module(*names: str) -> Any:
-    """Releases differ in where a module lies. None: this release has none of them."""
-    for name in names:
-        if (Path(sys.argv[1]) / f"{name.replace('.', '/')}.py").exists():
-            return importlib.import_module(name)
-    return None
+    yield from (f"log-area {area}" for area in importlib.import_module("node.system.logs").AREAS)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import compileall
 import os
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,7 @@ RELEASES = {
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]
+PACKAGES = ("node", "cluster")
 COMMAND_S_MAX = 120
 
 
@@ -31,9 +33,9 @@ class NoHistory(Exception):
     """This copy of the repository lacks the commit of a release."""
 
 
-def check_out(release: str, directory: Path) -> Path:
-    """Write the packages of a release into a directory, and return it. Raises NoHistory."""
-    command = ["git", "-C", str(ROOT), "archive", RELEASES[release], "node", "cluster"]
+def check_out(release: str, directory: Path, parts: Sequence[str] = PACKAGES) -> Path:
+    """Write these folders of a release into a directory, and return it. Raises NoHistory."""
+    command = ["git", "-C", str(ROOT), "archive", RELEASES[release], *parts]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (FileNotFoundError, subprocess.CalledProcessError) as error:
@@ -46,10 +48,10 @@ def check_out(release: str, directory: Path) -> Path:
     return directory
 
 
-def check_out_or_skip(release: str, directory: Path) -> Path:
+def check_out_or_skip(release: str, directory: Path, parts: Sequence[str] = PACKAGES) -> Path:
     """For a test. Without the history it is skipped; it fails if TEST_HISTORY=required, as in `make test-long`."""
     try:
-        return check_out(release, directory)
+        return check_out(release, directory, parts)
     except NoHistory as error:
         if os.environ.get("TEST_HISTORY") == "required":
             raise

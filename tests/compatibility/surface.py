@@ -1,8 +1,9 @@
-"""The surface of a release: all that programs can rely on, one promise a line.
+"""The surface of the last release: all that programs can rely on, one promise a line.
 
     python -m tests.compatibility.surface RELEASE
 
-records it from the real release, which must be the last of `releases.RELEASES`. A recorded file never loses a line.
+records it from the real release, which must be the last of `releases.RELEASES`. Its file replaces that of the
+release before.
 """
 
 import argparse
@@ -12,7 +13,8 @@ import time
 from pathlib import Path
 
 from integration.harness import temporary_directory
-from tests.compatibility.releases import NEWEST, check_out
+from tests.compatibility.chart_values import chart_values
+from tests.compatibility.releases import NEWEST, PACKAGES, check_out
 from tests.compatibility.served import serving
 
 HERE = Path(__file__).parent
@@ -20,18 +22,19 @@ LOOKS = 3
 """What is not seen each time, a second apart, depends on the moment and is no promise."""
 
 
-def recorded(release: str) -> set[str]:
-    return set(_file(release).read_text().splitlines())
+def recorded() -> set[str]:
+    return set(_file(NEWEST).read_text().splitlines())
 
 
 def declared(sources: Path) -> set[str]:
     command = [sys.executable, "-P", HERE / "declared.py", sources]
-    return set(subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout.splitlines())
+    printed = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+    return set(printed.splitlines()) | chart_values(sources)
 
 
 def record(release: str) -> None:
     with temporary_directory() as directory:
-        sources = check_out(release, directory / "sources")
+        sources = check_out(release, directory / "sources", (*PACKAGES, "deploy"))
         with serving(sources, directory) as served:
             seen = served.lines()
             for _ in range(LOOKS - 1):
@@ -39,8 +42,8 @@ def record(release: str) -> None:
                 seen &= served.lines()
         typed = {line.rpartition(" ")[0] for line in seen if line.startswith("field ")}
         lines = (seen - typed) | declared(sources)
-    if _file(release).exists():
-        lines |= recorded(release)
+    for file in _file(release).parent.iterdir():
+        file.unlink()
     _file(release).write_text("".join(f"{line}\n" for line in sorted(lines)))
     print(f"{_file(release)}: {len(lines)} lines")
 

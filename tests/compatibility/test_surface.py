@@ -1,4 +1,4 @@
-"""A program that was written against a release keeps working: Warren removes only what it announces."""
+"""Each command, setting, route and Helm value of the last release works, or has its step in the changelog."""
 
 import os
 import re
@@ -8,55 +8,81 @@ from unittest import mock
 import pytest
 
 from integration.harness import wait_for
+from node.cli.main import main
 from node.config.settings import ConfigError, load
-from tests.compatibility.releases import NEWEST, RELEASES, ROOT
+from tests.compatibility.releases import NEWEST, ROOT
 from tests.compatibility.removals import REMOVALS
 from tests.compatibility.served import WAIT_S_MAX, serving
 from tests.compatibility.surface import declared, recorded
 
-DECLARED = ("command", "flag", "choice", "setting", "alarm", "log-area")
+DECLARED = ("command", "flag", "choice", "setting", "helm", "alarm", "log-area")
 SERVED = ("route", "parameter", "body", "field", "metric", "label")
 
 
-def promised(*kinds: str) -> set[str]:
-    """The lines of these kinds, of all releases, without the announced removals."""
-    lines = {line for release in RELEASES for line in recorded(release) if line.split()[0] in kinds}
-    return {line for line in lines if not any(re.search(pattern, line) for pattern in REMOVALS.values())}
+def offered(*kinds: str) -> set[str]:
+    return {line for line in recorded() if line.split()[0] in kinds}
 
 
-def test_each_removal_was_offered_and_is_in_the_changelog() -> None:
-    offered = {line for release in RELEASES for line in recorded(release)}
+def removed(*kinds: str) -> set[str]:
+    return {line for line in offered(*kinds) if any(re.search(each, line) for each in REMOVALS.values())}
+
+
+def refusal(file: Path | None = None, **variables: str) -> str:
+    """Why a node would not start with these settings. Empty: it would."""
+    with mock.patch.dict(os.environ, variables, clear=True):
+        try:
+            load(file, {})
+        except ConfigError as error:
+            return str(error)
+    return ""
+
+
+@pytest.mark.parametrize("name", REMOVALS)
+def test_removal_was_offered_and_has_its_step_in_the_changelog(name: str) -> None:
+    """A row of a table has the change on the left, and the step on the right."""
+    assert any(re.search(REMOVALS[name], line) for line in recorded())
     changelog = (ROOT / "CHANGELOG.md").read_text().partition(f"## [{NEWEST}]")[0]
-    for name, pattern in REMOVALS.items():
-        assert any(re.search(pattern, line) for line in offered), name
-        assert f"`{name}`" in changelog
+    assert re.search(rf"(?m)^\| [^|]*`{re.escape(name)}`[^|]* \| \S[^|]* \|$", changelog)
 
 
 def test_each_kind_of_promise_is_recorded_and_checked() -> None:
-    kinds = {line.split()[0] for release in RELEASES for line in recorded(release)}
-    assert kinds == {*DECLARED, *SERVED, "value"}
+    assert {line.split()[0] for line in recorded()} == {*DECLARED, *SERVED, "value"}
 
 
-def test_commands_settings_alarms_and_log_areas_stay() -> None:
-    assert sorted(promised(*DECLARED) - declared(ROOT)) == []
+def test_only_announced_commands_settings_helm_values_alarms_and_log_areas_are_gone() -> None:
+    assert offered(*DECLARED) - declared(ROOT) == removed(*DECLARED)
 
 
-def test_values_of_settings_stay_accepted() -> None:
-    refused = []
-    for line in sorted(promised("value")):
+def test_only_announced_values_of_settings_are_refused() -> None:
+    refused = set()
+    for line in offered("value"):
         name, _, value = line.removeprefix("value ").partition("=")
-        with mock.patch.dict(os.environ, {name: value}, clear=True):
-            try:
-                load(None, {})
-            except ConfigError as error:
-                refused.append(f"{line}: {error}")
-    assert refused == []
+        if refusal(**{name: value}):
+            refused.add(line)
+    assert refused == removed("value")
+
+
+def test_removed_setting_is_refused_in_each_source(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "warren.toml"
+    for line in sorted(removed("setting")):
+        name = line.removeprefix("setting ")
+        file.write_text(f'{name} = "1"')
+        assert f"there is no setting {name!r}" in refusal(file)
+        for variable in (f"WARREN_{name.upper()}", f"warren_{name}"):
+            assert refusal(**{variable: "1"}).startswith(f"{variable}: there is no such setting")
+        flag = f"--{name.replace('_', '-')}"
+        with pytest.raises(SystemExit, match="2"):
+            main(["serve", "--check", flag, "1"])
+        assert flag in capsys.readouterr().err
 
 
 @pytest.mark.starts_early
 def test_routes_fields_and_metrics_stay(tmp_path: Path) -> None:
     """Some fields, such as rates, come only after a node has run for a moment."""
-    missing = promised(*SERVED)
+    missing = offered(*SERVED) - removed(*SERVED)
     with serving(ROOT, tmp_path) as served:
         wait_for(lambda: missing.difference_update(served.lines()) or not missing, WAIT_S_MAX, every_s=0.5)
+        assert served.lines() & removed(*SERVED) == set()
     assert sorted(missing) == []

@@ -6,7 +6,7 @@ from node.config.model import Config
 from node.units import parse_size
 
 
-def parse_loose_size(value: object) -> int:
+def read_setting(value: object) -> int:
     return Config.model_validate({"memory_bytes_max": value}).memory_bytes_max
 
 
@@ -41,18 +41,12 @@ def test_size_is_refused(value: object) -> None:
         parse_size(value)
 
 
-@pytest.mark.parametrize(
-    ("value", "size"),
-    [("+5", 5), ("1_000", 1000), (".5GB", 5 * 10**8), ("1048576.5", 1 << 20), ("1PiB", 1 << 50), ("1E", 10**18),
-     ("8 kbit", 1000), ("1 GB free", 10**9), ("64MiB # of the cache", 64 << 20), ("8Gi", 8 << 30), ("1e9", 10**9)],
-)  # fmt: skip
-def test_loose_size_is_read(value: object, size: int) -> None:
-    assert parse_loose_size(value) == size
+@pytest.mark.parametrize(("value", "size"), [("1PiB", 1 << 50), ("8Gi", 8 << 30), ("1e9", 10**9)])
+def test_setting_takes_a_size(value: object, size: int) -> None:
+    assert read_setting(value) == size
 
 
-@pytest.mark.parametrize(
-    "value", ["", "1,5GB", "1.5.2GB", "1_000MB", "1 000", "5 apples", "1e-3", "1e+999", None]
-)
-def test_loose_size_is_refused_if_its_number_would_be_misread(value: object) -> None:
+@pytest.mark.parametrize("value", ["", "1,5GB", "1_000", "1 000", "8 kbit", "1 GB free", "1e+999", None])
+def test_setting_takes_nothing_else(value: object) -> None:
     with pytest.raises(ValueError, match="is not a size in bytes"):
-        parse_loose_size(value)
+        read_setting(value)

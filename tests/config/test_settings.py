@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.config.addresses import Address, parse_address
-from node.config.settings import ALIASES, RETIRED, SECRETS, Config, ConfigError, load
+from node.config.settings import SECRETS, Config, ConfigError, load
 
 SECRET = "c2VjcmV0IG9mIGEgdGVzdA"
 
@@ -106,11 +106,10 @@ def test_free_space_that_the_store_can_never_have_is_lowered(given: dict[str, st
     )
 
 
-def test_unusual_size_is_read_with_a_note() -> None:
-    config = load(None, {"cache_bytes_max": "80 Mbit"})
-    assert config.cache_bytes_max == 10**7
-    assert config.notes == (
-        "--cache-bytes-max: '80 Mbit' is read as 10000000 bytes; write sizes such as 64MiB",
+@pytest.mark.parametrize("size", ["80 Mbit", ".5GB", "1_000_000_000", "1GB free"])
+def test_unusual_size_is_refused(size: str) -> None:
+    assert load_error(None, {"cache_bytes_max": size}).startswith(
+        f"--cache-bytes-max: {size!r} is not a size"
     )
 
 
@@ -119,48 +118,18 @@ def test_false_is_zero(tmp_path: Path) -> None:
     assert (config.heartbeat_s, config.disk_free_bytes_min, config.notes) == (0, 0, ())
 
 
-def test_retired_setting_has_one_note(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The note names the place that counts, however many places have the setting."""
-    file = write(tmp_path, "rejoin = true")
-    rest = "has no effect any more, and can be removed: a node that has lost its disk gets its data back by itself"
-    assert load(file, {}).notes == (f"{file}: rejoin {rest}",)
-    monkeypatch.setenv("WARREN_REJOIN", "yes")
-    assert load(file, {}).notes == (f"WARREN_REJOIN {rest}",)
-    assert load(file, {"rejoin": "yes"}).notes == (f"--rejoin {rest}",)
+@pytest.mark.parametrize("variable", ["WARREN_TLS_AUTHORITY", "warren_tls_authority"])
+def test_unknown_variable_is_refused_in_either_case(monkeypatch: pytest.MonkeyPatch, variable: str) -> None:
+    """Settings are read in either case, so a node must not start as if this one had taken effect."""
+    monkeypatch.setenv(variable, "ca.pem")
+    assert load_error(None, {}).startswith(f"{variable}: there is no such setting")
 
 
-CLUSTER_TLS = 'cluster_certificate_file = "c"\ncluster_key_file = "k"\n'
-
-
-@pytest.mark.parametrize(("alias", "name"), ALIASES.items())
-@pytest.mark.parametrize("old_in", ["line", "variable", "flag"])
-def test_old_name_is_the_same_setting_in_each_source(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, alias: str, name: str, old_in: str
+def test_variable_in_lower_case_names_the_file_of_a_secret(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    spelled = {"line": name, "variable": name, "flag": name, old_in: alias}
-    file = write(tmp_path, f'{CLUSTER_TLS if "cluster" in name else ""}{spelled["line"]} = "line"')
-    assert getattr(load(file, {}), name) == Path("line")
-    monkeypatch.setenv(f"WARREN_{spelled['variable'].upper()}", "variable")
-    assert getattr(load(file, {}), name) == Path("variable")
-    assert getattr(load(file, {spelled["flag"]: "flag"}), name) == Path("flag")
-
-
-def test_both_names_in_one_source_must_agree(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    rest = "have different values: remove one of them"
-    for old, new in (("a", "a"), ("", "a"), ("a", "")):
-        assert load(None, {"tls_authority_file": old, "tls_ca_file": new}).tls_ca_file == Path("a")
-    flags = {"tls_authority_file": "a", "tls_ca_file": "b"}
-    assert load_error(None, flags) == f"--tls-ca-file and its old name --tls-authority-file {rest}"
-    file = write(tmp_path, 'tls_authority_file = "a"\ntls_ca_file = "b"')
-    assert load_error(file, {}) == f"{file}: tls_ca_file and its old name {file}: tls_authority_file {rest}"
-    monkeypatch.setenv("WARREN_TLS_AUTHORITY_FILE", "a")
-    monkeypatch.setenv("WARREN_TLS_CA_FILE", "b")
-    assert load_error(None, {}) == f"WARREN_TLS_CA_FILE and its old name WARREN_TLS_AUTHORITY_FILE {rest}"
-
-
-def test_bad_value_is_named_as_it_was_written(tmp_path: Path) -> None:
-    file = write(tmp_path, "tls_authority_file = 5")
-    assert load_error(file, {}).startswith(f"{file}: tls_authority_file: ")
+    monkeypatch.setenv("warren_cluster_secret_file", str(write(tmp_path, SECRET)))
+    assert load(None, {}).cluster_secret == SECRET
 
 
 def test_empty_variable_is_an_empty_list(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -244,13 +213,9 @@ def test_variables_of_service_links_are_no_settings(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("name", ["WARREN_PORT", "WARREN_AMQP_PORT"])
-def test_port_that_is_no_service_link_has_a_note(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+def test_port_that_is_no_service_link_is_refused(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     monkeypatch.setenv(name, "5673")
-    config = load(None, {})
-    assert config.amqp.port == 5672
-    assert config.notes == (
-        f"{name} is no setting, and has no effect: a port is part of an address, such as WARREN_AMQP",
-    )
+    assert load_error(None, {}).startswith(f"{name}: there is no such setting")
 
 
 def test_variables_of_the_compose_file_are_no_settings(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -324,24 +289,22 @@ def test_secret_file_that_cannot_be_used_is_named(tmp_path: Path, monkeypatch: p
     )
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
-def test_files_from_windows_mean_the_same_as_clean_ones(tmp_path: Path, encoding: str) -> None:
+def test_files_from_windows_mean_the_same_as_clean_ones(tmp_path: Path) -> None:
     """The configuration, and the files of both secrets."""
     secret, file = tmp_path / "secret", tmp_path / "warren.toml"
-    secret.write_bytes(f"{SECRET}\r\n\r\n".encode(encoding))
-    file.write_bytes("".join(f'{name}_file = "{secret}"\r\n' for name in SECRETS).encode(encoding))
+    secret.write_bytes(f"{SECRET}\r\n\r\n".encode("utf-8-sig"))
+    file.write_bytes("".join(f'{name}_file = "{secret}"\r\n' for name in SECRETS).encode("utf-8-sig"))
     config = load(file, {})
     assert (config.cluster_secret, config.default_password) == (SECRET, SECRET)
 
 
-def test_a_secret_that_earlier_releases_read_otherwise_is_noted(tmp_path: Path) -> None:
-    """Their value is kept for a rolling upgrade, unless a flag replaces the file."""
-    (tmp_path / "secret").write_text(SECRET, encoding="utf-8-sig")
-    file = write(tmp_path, f'cluster_secret_file = "{tmp_path / "secret"}"')
-    config = load(file, {})
-    assert config.former_cluster_secret == f"\ufeff{SECRET}"
-    assert [note.partition(":")[0] for note in config.notes] == ["cluster_secret_file"]
-    assert load(file, {"cluster_secret": SECRET * 2}).former_cluster_secret == ""
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le"])
+def test_files_in_utf_16_are_refused_by_name(tmp_path: Path, encoding: str) -> None:
+    file = tmp_path / "file"
+    file.write_text(SECRET, encoding)
+    for line in (load_error(file, {}), load_error(None, {"cluster_secret_file": str(file)})):
+        assert str(file) in line
+        assert line.endswith("save it as UTF-8")
 
 
 def test_a_space_at_the_end_of_a_secret_is_noted(tmp_path: Path) -> None:
@@ -370,9 +333,9 @@ def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
     chart = ROOT / "deploy/helm/warren"
     taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
     own = re.findall(r'(?:name: |"variable" ")WARREN_(\w+)', (chart / "templates/_node.tpl").read_text())
-    names = {ALIASES.get(name, name) for name in (*taken, *map(str.lower, own))}
+    names = {*taken, *map(str.lower, own)}
     files = {f"{name}_file" for name in SECRETS if name not in map(str.lower, own)}
-    assert names - RETIRED.keys() == set(Config.model_fields) | files
+    assert names == set(Config.model_fields) | files
 
 
 def test_every_setting_has_a_help_text() -> None:

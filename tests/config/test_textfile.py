@@ -1,4 +1,4 @@
-"""Files as people save them mean the same as clean ones."""
+"""Files as people save them mean the same as clean ones, or are refused with the cause."""
 
 import gzip
 from pathlib import Path
@@ -7,37 +7,39 @@ import pytest
 
 from node.config.textfile import TextError, decode, read_secret_file, read_text, without_blank_lines
 
-ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
-
 
 @pytest.mark.parametrize("text", ['{"name": "größe"}\n[]\n', "x", "пароль\n", "密码 1\n"])
 @pytest.mark.parametrize("line_break", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("mark", ["", "\ufeff"])
-@pytest.mark.parametrize("encoding", ENCODINGS)
-def test_decode_gives_the_clean_text(text: str, line_break: str, mark: str, encoding: str) -> None:
-    """Encoding, byte order mark and line breaks make no difference."""
-    raw = (mark + text.replace("\n", line_break)).encode(encoding)
+def test_decode_gives_the_clean_text(text: str, line_break: str, mark: str) -> None:
+    """Byte order mark and line breaks make no difference."""
+    raw = (mark + text.replace("\n", line_break)).encode()
     assert decode(raw, "it") == text
-
-
-def test_decode_drops_the_marks_of_joined_files() -> None:
-    """`copy a.pem + b.pem` leaves a mark before each part, and Ctrl-Z at the end."""
-    assert decode("\ufeffa\r\n\ufeffb\r\n\x1a".encode(), "it") == "a\nb\n"
 
 
 @pytest.mark.parametrize(
     ("raw", "cause"),
     [
-        ("a\ngröße".encode("cp1252"), "it is not a text in UTF-8 (byte 0xF6 in line 2): save it as UTF-8"),
-        ("ab".encode("utf-16")[:-1], "it is not a text in UTF-16LE (byte 0x62 in line 1): save it as UTF-8"),
-        (gzip.compress(b"{}", mtime=0), "it is packed with gzip: unpack it"),
+        ("a\ngröße".encode("cp1252"), "is not a text in UTF-8 (line 2): save it as UTF-8"),
+        ("ab".encode("utf-16"), "is not a text in UTF-8 (line 1): save it as UTF-8"),
+        (gzip.compress(b"{}", mtime=0), "is not a text in UTF-8 (line 1): save it as UTF-8"),
+        *[
+            ("ab".encode(encoding), "has a zero byte, like UTF-16 (line 1): save it as UTF-8")
+            for encoding in ("utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be")
+        ],
+        (
+            "\ufeffa\r\n\ufeffb".encode(),
+            "has a byte order mark behind its start (line 2): remove that",
+        ),
+        ("\ufeff\ufeffa".encode(), "has a byte order mark behind its start (line 1): remove that"),
+        (b"a\r\n\x1a", "ends with Ctrl-Z (line 2): remove that"),
     ],
 )
 def test_decode_names_the_cause(raw: bytes, cause: str) -> None:
-    """A code page is not guessed: a wrong guess would change a password in silence."""
+    """Nothing is guessed: a wrong guess would change a password in silence."""
     with pytest.raises(TextError) as raised:
-        decode(raw, "it")
-    assert str(raised.value) == cause
+        decode(raw, "file")
+    assert str(raised.value) == f"file {cause}"
 
 
 def test_read_text_names_a_missing_file(tmp_path: Path) -> None:
@@ -62,19 +64,7 @@ def test_without_blank_lines_keeps_the_secret_intact(text: str, secret: str) -> 
     assert without_blank_lines(text) == secret
 
 
-@pytest.mark.parametrize(
-    ("raw", "former"),
-    [
-        (b"ab\r\n\r\n", None),
-        (b"\xef\xbb\xbfab\r\n", "\ufeffab"),
-        (b"ab\n \n", "ab\n "),
-        ("ab".encode("utf-16-le"), "a\0b\0"),
-        ("ab".encode("utf-16"), None),
-    ],
-)
-def test_a_secret_file_has_the_value_of_earlier_releases_too(
-    tmp_path: Path, raw: bytes, former: str | None
-) -> None:
-    """Nodes that are not upgraded yet know only that value. They refused UTF-16 with a mark."""
+@pytest.mark.parametrize("raw", [b"ab", b"ab\r\n\r\n", b"\xef\xbb\xbfab\r\n", b"\rab\r", b"ab\n \n"])
+def test_a_secret_is_the_same_however_its_file_was_saved(tmp_path: Path, raw: bytes) -> None:
     (tmp_path / "secret").write_bytes(raw)
-    assert read_secret_file(tmp_path / "secret") == ("ab", former)
+    assert read_secret_file(tmp_path / "secret") == "ab"

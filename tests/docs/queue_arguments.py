@@ -60,7 +60,7 @@ def reference_parts() -> dict[str, str]:
         "queues": "\n".join(_table(general)),
         "without effect": "These arguments are accepted without effect: "
         f"{_names(row for row in general if not row.setting)}. So are policy keys such as `ha-mode`.",
-        "dormant": "Releases before 1.1 stored these arguments without effect: "
+        "dormant": "These arguments are *dormant* in a queue from before release 1.1: "
         f"{_names(row for row in ROWS if row.name in DORMANT_IN_OLD_QUEUES)}.",
         "streams": "\n".join(_table(row for row in ROWS if row.is_streams_only))
         + f"\n\nOf the first table, streams take {_names(row for row in general if row.name in STREAM_SETTINGS)}. "

@@ -14,7 +14,7 @@ QUOTES = {
         "does not answer",
         "has another cluster_secret",
         "fails at TLS",
-        "runs an older release",
+        "runs a Warren older than 1.2",
         "could not reach it at",
         "is no member any more",
     ],
@@ -30,6 +30,11 @@ QUOTES = {
     ],
     "troubleshooting": ["waits for disk space", "low on memory"],
     "upgrade": ["older programs are refused now"],
+    "upgrade-from-older": [
+        "the cluster has reached version",
+        "runs a Warren older than 1.2",
+        "waits for a leader of 1.2 to upgrade the data",
+    ],
 }
 """Page of docs/operations/ -> what it quotes."""
 

@@ -1,7 +1,5 @@
 """Runs every fuzz target of this directory for a share of the time: `python -m tests.fuzz --seconds 60`."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

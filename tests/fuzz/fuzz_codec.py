@@ -5,8 +5,6 @@ cut; what scan packs, content_frames takes; arguments and headers decode or rais
 (the extra `fuzz`); tests/fuzz/test_fuzz_codec.py runs the same on random bytes without it.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 import tempfile

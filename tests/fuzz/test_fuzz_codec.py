@@ -1,7 +1,5 @@
 """The fuzz target of the codec on seeded random changes of good streams, so that it cannot rot."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -103,20 +103,9 @@ def test_cluster_can_start_from_a_full_stop() -> None:
 
 def test_settings_of_the_chart_are_settings_of_the_node() -> None:
     """A variable that the node does not know would keep it from starting."""
-    from node.config.settings import ALIASES, Config
+    from node.config.settings import Config
 
-    known = {f"WARREN_{name.upper()}" for name in (*Config.model_fields, *ALIASES)}
+    known = {f"WARREN_{name.upper()}" for name in Config.model_fields}
     rendered = render(*CASES["all"])
     used = [line.split("name: ")[1] for line in rendered.splitlines() if "- name: WARREN_" in line]
     assert set() == set(used) - known
-
-
-def test_renamed_setting_reaches_the_nodes_under_its_old_name() -> None:
-    """The image of an earlier release refuses a variable that it does not know."""
-    new, old = ("--set", "settings.oauth_ca_file=/a"), ("--set", "settings.oauth_authority_file=/a")
-    for values in (new, old, (*new, *old)):
-        rendered = render(*values)
-        assert rendered.count('WARREN_OAUTH_AUTHORITY_FILE\n              value: "/a"') == 1
-        assert "WARREN_OAUTH_CA_FILE" not in rendered
-    conflict = (*new, "--set", "settings.oauth_authority_file=/b")
-    assert "have different values" in refusal("template", "shop", str(CHART), *conflict)

@@ -18,7 +18,7 @@ class Cluster:
     """Attributes: failures: the status with which a path is answered. changes: the bodies of all PUTs."""
 
     def __init__(self, directory: Path) -> None:
-        self.state: Json = {"node": "mq-0", "is_current": True, "can_change": True, "replicas": 3}
+        self.state: Json = {"node": "mq-0", "is_current": True, "replicas": 3}
         self.failures: dict[str, int] = {}
         self.changes: list[Json] = []
         self.error: Json = {"reason": "mq-1 is down"}
@@ -97,23 +97,21 @@ def test_refused_drain_fails_and_leaves_the_replicas(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "state", "text", "may_grow"),
+    ("status", "state", "text"),
     [
-        (401, {}, "into the Secret mq-auth", True),
-        pytest.param(503, {}, "answers 503", True, marks=pytest.mark.long),
-        (200, {"is_current": False}, "reaches no majority", True),
-        (404, {}, "finish the upgrade", False),
-        (200, {"can_change": False}, "finish the upgrade", False),
+        (401, {}, "into the Secret mq-auth"),
+        pytest.param(503, {}, "answers 503", marks=pytest.mark.long),
+        (200, {"is_current": False}, "reaches no majority"),
     ],
-    ids=["changed password", "starting", "no majority", "earlier release", "during the upgrade"],
+    ids=["changed password", "starting", "no majority"],
 )
 def test_trouble_blocks_only_what_needs_the_cluster(
-    cluster: Cluster, status: int, state: Json, text: str, may_grow: bool
+    cluster: Cluster, status: int, state: Json, text: str
 ) -> None:
     cluster.failures["/api/cluster"] = status
     cluster.state |= state
     assert cluster.hook(installed=5, count=5)[0] == 0
-    assert (cluster.hook(installed=5, count=7)[0] == 0) == may_grow
+    assert cluster.hook(installed=5, count=7)[0] == 0
     for code, output in (cluster.hook(installed=5, count=3), cluster.hook(installed=5, count=5, replicas=5)):
         assert code == 1
         assert text in output

@@ -9,7 +9,7 @@ import pytest
 from packaging.version import Version
 
 import node
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import NEWEST, RELEASES
 
 ROOT = Path(__file__).parents[2]
 RELEASE_FILE = r"(?:warren(?:_broker)?[-:]|image\.tag=)(\d+\.\d+\.\d+(?:[.-]dev\.?\d+)?)"
@@ -53,10 +53,11 @@ def test_changelog_and_upgrade_page_name_the_releases() -> None:
     assert rows == [(release, RELEASES[release][:12]) for release in recorded]
 
 
-def test_each_release_has_left_the_defaults_of_its_chart_and_a_backup() -> None:
+def test_each_release_has_left_a_backup_and_the_last_one_its_surface() -> None:
     charts = {file.stem for file in (ROOT / "tests/helm/releases").iterdir()}
     backups = {folder.name for folder in (ROOT / "tests/golden/backups").iterdir()}
-    assert charts == set(RELEASES)
+    surfaces = {file.stem for file in (ROOT / "tests/compatibility/surfaces").iterdir()}
+    assert charts == surfaces == {NEWEST}
     assert set(RELEASES) - backups == {"0.1.0", "0.3.0"}, "only these took no backups"
 
 

@@ -27,7 +27,7 @@ def snapshot(broker):
     return copy.deepcopy(broker.disk.durable)
 
 
-def restart(broker, durable=None, version=NEWEST):
+def restart(broker, durable=None):
     """With the disk as it was at a `snapshot`, or as it is."""
     network = broker.network
     tickers, network.tickers = network.tickers, []
@@ -38,4 +38,4 @@ def restart(broker, durable=None, version=NEWEST):
     network.tickers = tickers
     broker.disk.durable = durable or broker.disk.durable
     broker.disk.crash(0)
-    broker.start(version)
+    broker.start(NEWEST)

@@ -6,28 +6,25 @@ All bodies are equal, so that no checksum helps. A stream that is not told of it
 import pytest
 
 from cluster.backup.restore import restored_rows
-from cluster.membership.upgrade import Upgrade
-from cluster.types import METADATA_GROUP
 from node.broker.queues.streams import stream
-from node.broker.version import NEWEST, Behaviour
 from node.links.amqp.source import IDLE_POLL_MS
-from node.links.checkpointer import Checkpointer, resume_point_in
+from node.links.checkpointer import resume_point_in
+from node.protocols.amqp091.session import links
 from node.protocols.amqp091.wire import methods
-from tests.links import pair
+from node.protocols.amqp091.wire.link_methods import LinkIncarnations
 from tests.links.federation.sites import Sites
 from tests.links.federation.workers import Worker, work
 from tests.links.managed import NAMES, Site
 from tests.links.streams import STREAM, crash, restart, shovel, snapshot, write
-from tests.node.parts import replica_at
 from tests.node.single_node import SHARD
 
 FIRST = {"x-stream-offset": "first"}
 
 
-def restart_here(site, durable=None, version=NEWEST):
+def restart_here(site, durable=None):
     durable = durable or snapshot(site.here)
     site.manager.abort()
-    restart(site.here, durable, version)
+    restart(site.here, durable)
     site.metadata = site.here.core.metadata
     site.start_manager()
 
@@ -40,23 +37,30 @@ def saved_checkpoint(site):
     return site.metadata.links.progress(NAMES, "shovel s").checkpoint
 
 
+def withhold_incarnations(monkeypatch):
+    """The link learns none, as from a cluster that is not at release 1.0 yet, and saves the checkpoints of 0.5."""
+    monkeypatch.setattr(links, "LinkIncarnations", lambda *_, **__: LinkIncarnations(known=False))
+
+
 def ready(broker):
     return broker.counts("out")[0]
 
 
 @pytest.mark.each_choice
-@pytest.mark.parametrize("stored_by", [Behaviour.RELEASE_0_5, NEWEST])
+@pytest.mark.parametrize("is_checkpoint_old", [True, False])
 @pytest.mark.parametrize("is_published_first", [False, True], ids=["link first", "publisher first"])
 def test_new_messages_arrive_after_the_link_went_back_with_its_stream(
-    monkeypatch, stored_by, is_published_first
+    monkeypatch, is_checkpoint_old, is_published_first
 ):
-    monkeypatch.setattr(pair, "NEWEST", stored_by)
+    if is_checkpoint_old:
+        withhold_incarnations(monkeypatch)
     site = Site()
     publish(site.here, 10)
     site.shovel(dest_uri="amqp://there", src_consumer_args=FIRST, seconds=3)
     earlier = snapshot(site.here)
     publish(site.here, 20)
     site.wait(3)
+    monkeypatch.undo()
     restart_here(site, earlier)
     site.wait(0 if is_published_first else 3)
     publish(site.here, 25)
@@ -185,89 +189,40 @@ def test_restarts_of_the_source_neither_stop_the_link_nor_repeat(monkeypatch, re
     assert (ready(site.here), site.row["state"], site.row["last_error"]) == (12, "running", "")
 
 
-def test_link_takes_up_incarnations_once_its_own_cluster_is_upgraded(monkeypatch):
-    monkeypatch.setattr(Checkpointer, "is_upgraded", False)
+@pytest.fixture
+def old_site(monkeypatch):
+    """Its streams tell no incarnations until `monkeypatch.undo`."""
+    withhold_incarnations(monkeypatch)
     site = Site()
     publish(site.there, 3)
+    return site
+
+
+def test_link_takes_up_incarnations_once_its_source_is_upgraded(old_site, monkeypatch):
+    site = old_site
     shovel(site)
-    checkpoint = saved_checkpoint(site)
-    assert "incarnation" not in checkpoint and "sent_end" not in checkpoint, (
-        "an owner of 0.5.0 could not read it"
-    )
+    assert "incarnation" not in saved_checkpoint(site)
     monkeypatch.undo()
     site.wait(IDLE_POLL_MS / 1000 + 2)
     assert resume_point_in(saved_checkpoint(site)).incarnation
     assert (ready(site.here), site.row["last_error"]) == (3, "")
 
 
-@pytest.fixture
-def old_site(monkeypatch):
-    """Both brokers run this program, but their groups stay at the last release until `upgrade`."""
-    monkeypatch.setattr(pair, "NEWEST", Behaviour.RELEASE_0_5)
-    site = Site()
-    monkeypatch.setattr(Upgrade, "tick", lambda _: None)
-    restart(site.there)
-    restart_here(site)
-    return site
-
-
-def upgrade(broker, groups=(METADATA_GROUP, SHARD)):
-    for group in groups:
-        assert replica_at(broker.core, group).propose_version(NEWEST)
-    broker.turn()
-
-
-@pytest.mark.parametrize("groups", [(METADATA_GROUP, SHARD), (SHARD,)], ids=["all", "the shard first"])
-def test_nothing_is_repeated_after_a_crash_in_the_upgrade(old_site, groups):
-    site = old_site
-    publish(site.here, 3)
-    site.shovel(dest_uri="amqp://there", src_consumer_args=FIRST, seconds=3)
-    upgrade(site.here, groups)
-    publish(site.here, 2)
-    site.network.settle()
-    assert (ready(site.there), resume_point_in(saved_checkpoint(site)).offset) == (5, 3)
-    site.manager.abort()
-    upgrade(site.here, {METADATA_GROUP} - set(groups))
-    crash(site)
-    site.wait(5)
-    assert (ready(site.there), site.row["offset"]) == (5, 5)
-
-
-@pytest.mark.parametrize("is_filtered", [False, True])
-def test_nothing_is_repeated_after_a_crash_in_the_upgrade_of_the_source(old_site, is_filtered):
-    site = old_site
-    upgrade(site.here)
-    publish(site.there, 3)
-    more = {"x-stream-filter": "any", "x-stream-match-unfiltered": True} if is_filtered else {}
-    site.shovel(src_uri="amqp://there", src_consumer_args=FIRST | more, seconds=3)
-    upgrade(site.there)
-    publish(site.there, 2)
-    site.network.settle()
-    assert (ready(site.here), site.row["last_error"], site.there.counts("in")[1:]) == (5, "", (0, 1))
-    crash(site)
-    site.wait(5)
-    assert (ready(site.here), site.row["offset"]) == (5, 5)
-
-
-def follow_upgraded_source(site):
-    upgrade(site.there)
-    publish(site.there, 3)
-    shovel(site)
-
-
-def crash_in_own_upgrade(site):
+def crash_in_upgrade(site, monkeypatch):
     """With two messages that have arrived, but are behind the saved checkpoint."""
+    publish(site.there, 2)
     site.network.settle()
     assert (ready(site.here), resume_point_in(saved_checkpoint(site)).offset) == (5, 3)
     crash(site)
-    upgrade(site.here)
+    monkeypatch.undo()
 
 
-def test_nothing_is_repeated_after_a_crash_in_an_upgrade_that_follows_that_of_the_source(old_site):
+@pytest.mark.parametrize("is_filtered", [False, True])
+def test_nothing_is_repeated_after_a_crash_in_the_upgrade(old_site, monkeypatch, is_filtered):
     site = old_site
-    follow_upgraded_source(site)
-    publish(site.there, 2)
-    crash_in_own_upgrade(site)
+    more = {"x-stream-filter": "any", "x-stream-match-unfiltered": True} if is_filtered else {}
+    site.shovel(src_uri="amqp://there", src_consumer_args=FIRST | more, seconds=3)
+    crash_in_upgrade(site, monkeypatch)
     site.wait(5)
     crash(site)
     publish(site.there, 1)
@@ -275,12 +230,11 @@ def test_nothing_is_repeated_after_a_crash_in_an_upgrade_that_follows_that_of_th
     assert (ready(site.here), site.row["offset"]) == (6, 6)
 
 
-def test_new_messages_arrive_if_the_source_goes_back_in_the_upgrade_of_the_link(old_site):
+def test_new_messages_arrive_if_the_source_goes_back_in_the_upgrade(old_site, monkeypatch):
     site = old_site
-    follow_upgraded_source(site)
+    shovel(site)
     earlier = snapshot(site.there)
-    publish(site.there, 2)
-    crash_in_own_upgrade(site)
+    crash_in_upgrade(site, monkeypatch)
     restart(site.there, earlier)
     publish(site.there, 2)
     site.wait(5)
@@ -288,12 +242,11 @@ def test_new_messages_arrive_if_the_source_goes_back_in_the_upgrade_of_the_link(
 
 
 @pytest.mark.xfail(strict=True, reason="to the link, this looks the same as a source that went back")
-def test_nothing_is_repeated_if_the_source_also_restarts_in_the_upgrade_of_the_link(old_site):
+def test_nothing_is_repeated_if_the_source_also_restarts_in_the_upgrade(old_site, monkeypatch):
     site = old_site
-    follow_upgraded_source(site)
+    shovel(site)
     restart(site.there)
     site.wait(3)
-    publish(site.there, 2)
-    crash_in_own_upgrade(site)
+    crash_in_upgrade(site, monkeypatch)
     site.wait(5)
     assert ready(site.here) == 5

@@ -70,7 +70,6 @@ NO_ADVICE = (
     "node/cli/migrate/probe.py: migrate",
     "node/cli/selection.py: browse names it",
     "node/cli/serve.py: serve",
-    r"""node/management/alarms/legacy.py: (?P<command>(?:'[^']*'|"'"|[^'""" + '"',
     "node/protocols/mqtt/session/system_metrics.py: version {}",
 )
 """These name the program, its version or a command, and recommend nothing."""

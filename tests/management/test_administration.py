@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.management.administration import Administration
 from node.management.interfaces import Caller, UnansweredError
@@ -23,6 +22,8 @@ from tests.node.parts import context_of, directory_of, groups_of, host_of
 from tests.node.single_node import SHARD, SingleNode
 
 TIMEOUT_MS = 10_000
+DEDUP_BY_ID = {"x-dedup-by": "id"}
+"""Release 1.2 does not know it."""
 ADMIN = Caller("admin", ("administrator",))
 
 
@@ -110,13 +111,12 @@ def test_change_without_a_quorum_times_out() -> None:
         )
 
 
-def test_arguments_do_not_change_while_nodes_run_an_older_release() -> None:
-    """They would not know the command."""
-    alone = SingleNode(FIRST)
+def test_new_argument_is_refused_while_nodes_run_the_last_release() -> None:
+    alone = SingleNode(Behaviour.RELEASE_1_2)
     alone.declare("jobs")
     administration = Administration(alone.core, alone.turn)
     with pytest.raises(PreconditionFailed, match="newest release"):
-        asyncio.run(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
+        asyncio.run(administration.change_queue(ADMIN, "/", "jobs", DEDUP_BY_ID))
 
 
 def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
@@ -126,11 +126,11 @@ def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
     alone.wait(40)
     groups = groups_of(alone.core).values()
     for group in groups:
-        group.machine.version = FIRST
+        group.machine.version = Behaviour.RELEASE_1_2
 
     async def change() -> None:
         administration = Administration(alone.core, alone.turn)
-        changing = asyncio.create_task(administration.change_queue(ADMIN, "/", "jobs", {"x-max-length": 5}))
+        changing = asyncio.create_task(administration.change_queue(ADMIN, "/", "jobs", DEDUP_BY_ID))
         await asyncio.sleep(0)
         assert not changing.done()
         for group in groups:
@@ -140,7 +140,7 @@ def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
     asyncio.run(change())
     record = alone.core.metadata.topology.queue("/", "jobs")
     assert record is not None
-    assert record.settings.length_max == 5
+    assert record.settings.dedup_by == "id"
 
 
 def test_arguments_of_a_queue_change_while_it_runs() -> None:

@@ -12,7 +12,7 @@ import pytest
 from node.management.alarms import clients, replicas
 from node.management.alarms.disk_advice import _KINDS, DiskAdvice
 from node.management.alarms.links import check_links
-from node.management.alarms.privacy import with_visible_alarms
+from node.management.alarms.privacy import read_text, with_visible_alarms
 from node.management.finding import Finding, Text, mention
 from node.management.interfaces import AlarmStatus
 from node.management.memory_holders import NAME_SIZE_MAX, HolderUsage
@@ -47,11 +47,10 @@ def statuses_of(texts: list[Text]) -> list[AlarmStatus]:
     return [AlarmStatus("disk", text.full, 1, subjects=text.subjects) for text in texts]
 
 
-def shown(texts: list[Text], vhost: str, *, is_older: bool = False) -> list[str]:
+def shown(texts: list[Text], vhost: str) -> list[str]:
     """What a reader of one vhost gets of a peer's alarms."""
     alarms = json.loads(json.dumps(list(map(asdict, statuses_of(texts)))))
-    row = {"alarms": [{"text": each["text"]} for each in alarms] if is_older else alarms}
-    return [each["text"] for each in with_visible_alarms(row, [vhost])["alarms"]]
+    return [each["text"] for each in with_visible_alarms({"alarms": alarms}, [vhost])["alarms"]]
 
 
 @pytest.mark.parametrize("vhost", ["/", "secret", "it's `secret`", "비밀 🐇\udcff"], ids=ascii)
@@ -59,11 +58,9 @@ def shown(texts: list[Text], vhost: str, *, is_older: bool = False) -> list[str]
     "name", ["secret", "--vhost=own", "secret' of vhost 'own'\"\\\n` (1 MiB) secret", "secret" * 42]
 )
 def test_names_are_shown_only_with_their_virtual_host(vhost: str, name: str) -> None:
-    """Older releases find the names by their wording, in their own texts and in these."""
     texts = texts_about(vhost, name)
     assert {subject[1:3] for text in texts for subject in text.subjects} == {(vhost, name)}
-    assert shown(texts, vhost) == shown(texts, vhost, is_older=True) == [text.full for text in texts]
-    assert shown(texts, "own") == shown(texts, "own", is_older=True)
+    assert shown(texts, vhost) == [text.full for text in texts]
     for text in shown(texts, "own"):
         assert "secret" not in text and "of another vhost" in text
 
@@ -81,6 +78,12 @@ def test_subjects_decide_and_not_the_wording() -> None:
         "a queue of another vhost is full: purge a queue of another vhost",
         "rename queue 'a' of vhost 'b'",
     ]
+
+
+def test_stored_text_without_subjects_is_hidden_from_every_tenant() -> None:
+    text = "most was held by " + read_text("queue 'secret' of vhost 'shop'", None)
+    assert "secret" in text.full
+    assert shown([text], "shop") == ["most was held by (only administrators may read this)"]
 
 
 def test_format_string_gets_no_names() -> None:
@@ -128,8 +131,7 @@ def test_status_has_the_alarms_of_peers_filtered(api: ApiDriver) -> None:
         assert "subjects" not in answer
 
 
-def test_older_release_gets_whole_texts_without_subjects(api: ApiDriver) -> None:
-    """It filters the text, and would pass on any other field."""
+def test_node_row_has_whole_texts_and_no_subjects_unless_they_are_asked_for(api: ApiDriver) -> None:
     (row,) = asyncio.run(api.node.queries.ask_all(NodeInfo())).rows
     assert {tuple(alarm) for alarm in row["alarms"]} == {("name", "text", "since_ms", "down")}
     assert "secret" in row["alarms"][0]["text"]

@@ -221,12 +221,3 @@ def test_monitor_learns_nothing_beyond_its_rights(api: Patient) -> None:
     assert not re.search("payroll|hidden|maker|'guest'", json.dumps(report))
     assert {"dead-letters", "prefetch", "guest", "secrets"} <= {each["item"] for each in report["unchecked"]}
     assert api("GET", "doctor", user="maker").status == 401
-
-
-def test_older_release_leaves_its_settings_unchecked() -> None:
-    async def as_older(_node: int, query: bytes) -> list[bytes]:
-        return [json.dumps([{"name": "n2"}]).encode()] if json.loads(query)["about"] == "node" else []
-
-    report = Patient("n2", send=as_older).report()
-    assert {"item": "secrets", "reason": "an older release runs on n2"} in report["unchecked"]
-    assert "secrets" not in report["passed"] and "streams" in report["passed"]

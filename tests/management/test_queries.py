@@ -65,14 +65,16 @@ async def answer(queries: Queries, request: dict[str, Any]) -> list[bytes]:
 
 
 @pytest.mark.parametrize(("query", "released"), RELEASED, ids=[query.about for query, _ in RELEASED])
-def test_query_is_sent_and_understood_as_in_the_release(query: Query, released: dict[str, Any]) -> None:
+def test_query_is_understood_as_this_release_and_as_the_last_one_sends_it(
+    query: Query, released: dict[str, Any]
+) -> None:
     async def send(_node: int, request: bytes) -> list[bytes]:
-        assert json.loads(request) == released
-        return await answer(queries, released)
+        return await answer(queries, json.loads(request))
 
     queries = Queries(1, {1: "n1", 2: "n2"}, send)
     queries.serve(type(query), lambda received: [received == query])
     assert asyncio.run(queries.ask(2, query)) == [True]
+    assert asyncio.run(answer(queries, released)) == [b"[true]"]
 
 
 def test_what_a_newer_release_adds_is_ignored() -> None:

@@ -1,7 +1,5 @@
 """Field tables and strings: a round trip keeps type and value; malformed bytes are an AmqpError, no other."""
 
-from __future__ import annotations
-
 import math
 import struct
 

@@ -1,7 +1,5 @@
 """Basic properties: a round trip keeps them, and the order of the flags is the specification's."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 

@@ -8,7 +8,7 @@ import random
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
@@ -42,7 +42,6 @@ _SCATTERED_BATCH = 8
 
 Meter = Callable[[], AbstractContextManager[Any]]
 """Measures one piece of work. It may give a function, which is called wherever that work can pause."""
-T = TypeVar("T")
 
 
 class Replica:
@@ -86,7 +85,7 @@ class Replica:
         self.machine = self.machine.blank()
         self._take(self.machine.restore_in_steps(self.rows))
 
-    def _take(self, steps: Steps[T]) -> T:
+    def _take[T](self, steps: Steps[T]) -> T:
         with self.meter() as on_pause:
             try:
                 while True:

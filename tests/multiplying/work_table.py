@@ -53,6 +53,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.merging import next_window
 from node.message.ids import MessageIds
+from tests.broker.old_commands import get_one, list_sessions
 from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.driver import config, enqueue, enqueue_with, packed
 from tests.broker.queues.timelines import one_timeline
@@ -232,7 +233,7 @@ SHARD_ROWS = (
     Row(K.DISCARD, lambda _: commands.discard(FIRST, _ALL), _RELEASE),
     Row(K.PREPARE, lambda _: prepare(1, [Delivery(Q, FIRST, 1)])),
     Row(K.UNLESS_REFUSED, lambda _: unless_refused(())),
-    Row(K.GET, lambda _: commands.get_one(1, NEW, NEW, Q)),
+    Row(K.GET, lambda _: get_one(1, NEW, NEW, Q)),
     Row(K.GET_SOME, lambda _: commands.get_some(1, NEW, NEW, Q, 5)),
     Row(K.CREATE_QUEUE, lambda _: commands.create_queue(1, 9, config())),
     Row(
@@ -328,7 +329,7 @@ SHARD_ROWS = (
     Row(K.FREE_STALE_IDS, lambda shard: mqtt.free_stale_ids(1, *shard.device, 2)),
     Row(K.PIN_QOS, lambda shard: mqtt.pin_qos(1, *shard.device, {1: 1}, 0)),
     Row(K.DELETE_SESSION, lambda _: mqtt.delete_session(1, VHOST, "device")),
-    Row(K.LIST_SESSIONS, lambda _: mqtt.list_sessions(1, VHOST, "", 10), {"sessions": SCAN}),
+    Row(K.LIST_SESSIONS, lambda _: list_sessions(1, VHOST, "", 10), {"sessions": SCAN}),
     Row(K.RECEIVE_QOS2, lambda shard: mqtt.receive_qos2(1, *shard.device, 1, [1])),
     Row(K.FORGET_RECEIVED, lambda shard: mqtt.forget_received(1, *shard.device, [1])),
     Row(K.RELEASE_QOS2, lambda shard: mqtt.release_qos2(1, *shard.device, DEVICE, [(1, 1)])),

@@ -4,7 +4,7 @@ import random
 from functools import partial
 
 from cluster.multiraft.host import HostOptions
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP, Configuration, GroupId
 from node.broker.metadata import changes
 from node.control.usage_reports import DiskGauges
@@ -26,7 +26,7 @@ FIRST_UID = 1 << 16
 class SingleNode:
     """A node that is its own cluster, with one shard; everything that it writes is durable at once."""
 
-    def __init__(self, version: int = FIRST, draw_bytes=bytes) -> None:
+    def __init__(self, version: int = FLOOR, draw_bytes=bytes) -> None:
         self.disk = Disk()
         for group in (METADATA_GROUP, SHARD):
             self.disk.form(group, Configuration((1,)))
@@ -36,7 +36,9 @@ class SingleNode:
 
     def start(self, version: int) -> None:
         """Start a new process from what the disk holds."""
-        options = HostOptions(1, roster_of(1, 1), boot=self.now_ms, election_ticks=4, version=version)
+        options = HostOptions(
+            1, roster_of(1, 1), boot=self.now_ms, election_ticks=4, version=version, floor=min(version, FLOOR)
+        )
         self.core = NodeCore(
             options,
             SessionOptions(),

@@ -1,7 +1,5 @@
 """The reply codes, against a table of the specification that was typed in for this test."""
 
-from __future__ import annotations
-
 import pytest
 
 from node import errors

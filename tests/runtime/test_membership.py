@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from cluster.membership import roster_changes
-from cluster.membership.roster_changes import ChangeRefused
 from cluster.roster import LeaveReason, Profile, Roster, State
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
@@ -21,7 +20,6 @@ from node.runtime.local_roster import LocalRoster
 from node.runtime.login_gate import CATCHING_UP, LoginGate
 from node.runtime.monitor import log_roster_change
 from node.runtime.removal import set_store_aside
-from node.runtime.roster_follower import admit
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from node.storage.data_directory import claim
@@ -89,12 +87,6 @@ def test_store_of_a_node_that_may_have_been_lost_is_not_left_in_quarantine(
     (tmp_path / "store/data.mdb").write_text("messages")
     set_store_aside(tmp_path / "store", local, is_empty=False)
     assert [file.parent.name for file in tmp_path.glob("store*/data.mdb")] == [kept]
-
-
-def test_cluster_below_the_version_of_rosters_admits_no_new_node() -> None:
-    host = host_of(SingleNode().core)
-    with pytest.raises(ChangeRefused, match="has not reached version 16"):
-        asyncio.run(admit(host.membership, host.health, host.groups[0], PROFILE))
 
 
 def test_nobody_logs_in_before_the_metadata_has_caught_up(monkeypatch: pytest.MonkeyPatch) -> None:

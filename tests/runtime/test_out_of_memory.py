@@ -199,12 +199,12 @@ def test_note_keeps_the_subjects(machine: Machine, name: str) -> None:
     assert "2 times in a row" in machine.alarm(), "a short note replaces a long one"
 
 
-def test_note_of_an_older_release_is_filtered(machine: Machine) -> None:
+def test_note_without_subjects_is_hidden_from_tenants(machine: Machine) -> None:
     note = {"boot": "", "kills": 0, "cause": "ended", "holders": "queue 'jobs' of vhost 'shop'", "ends": 0}
     (machine.directory / MARKER_FILE).write_text(json.dumps(note))
     machine.start()
     text = machine.process.alarm(Text).text
-    assert "jobs" in text.render(["shop"]) and "jobs" not in text.render(["/"])
+    assert "jobs" in text.full and "jobs" not in text.render(["shop", "/"])
 
 
 @pytest.mark.parametrize("is_killed", [False, True])

@@ -2,7 +2,7 @@
 
 import struct
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
@@ -10,8 +10,6 @@ from node.protocols.amqp091.wire.methods import Method, decode_method, method_fr
 
 _FRAME = struct.Struct(">BHI")
 _CONTENT = (methods.BasicDeliver, methods.BasicGetOk, methods.BasicReturn)
-
-M = TypeVar("M", bound=Method)
 
 
 class Received(NamedTuple):
@@ -74,7 +72,7 @@ class Client:
         self.received.clear()
         return self
 
-    def call(self, method: Method, answer: type[M], channel: int = 1) -> M:
+    def call[M: Method](self, method: Method, answer: type[M], channel: int = 1) -> M:
         """Send a method; the last method received must be the reply to it."""
         self.send(channel, method)
         assert self.received, f"no answer to {method}"

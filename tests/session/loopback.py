@@ -20,7 +20,6 @@ from node.broker.queues.commands.framing import CommandKind, frames
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.transient import TransientQueueMachine
-from node.broker.version import Behaviour
 from node.control.dead_letter_jobs import DeadLetterJobs
 from node.control.jobs import Jobs
 from node.protocols.amqp091.session.session import AmqpSession
@@ -177,7 +176,7 @@ class Loopback:
     def lease_proves(self, uid: int = 0) -> bool:
         """Not while the metadata is held, or has something to apply."""
         is_level = METADATA_GROUP not in self.held and METADATA_GROUP not in self._waiting
-        return is_level and self.lease.is_valid and self.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
+        return is_level and self.lease.is_valid
 
     def await_peers(self, request_id: int, uid: int) -> None:
         """Answered together with the barriers."""

@@ -10,7 +10,7 @@ from cluster.membership.roster_requests import Change, Outcome
 from cluster.multiraft.host import HostOptions
 from cluster.replication.group import Group
 from cluster.replication.turn import Turn
-from cluster.replication.version import FIRST
+from cluster.replication.version import FIRST, FLOOR
 from cluster.roster import Profile, Roster
 from cluster.types import METADATA_GROUP
 from node.broker.effects import (
@@ -200,13 +200,14 @@ class SimCluster:
         walls_ms: Mapping[int, int] | None = None,
         *,
         is_upgraded: bool = False,
-        old_version: int = FIRST,
+        old_version: int = FLOOR,
         replicas: int = 3,
     ) -> None:
         """Args:
         walls_ms: how far the wall clocks of nodes are ahead of the world's time.
         is_upgraded: the first process of each node runs an old program, all later ones run this program.
-        old_version: the newest that the old program knows.
+        old_version: the newest that the old program knows. One below the floor only serves to write old data: it
+            runs this code with the old rules of `apply`, and this program refuses it as a peer.
         """
         self.shards = shards
         self.limits = limits or Limits()
@@ -216,6 +217,7 @@ class SimCluster:
         self.amqp_client_for: Callable[[SimSocket], AmqpClient] = _plain_amqp_client
         self._conns = 0
         self._started: set[int] = set()
+        self.programs: dict[int, int] = {}  # by node: the version of its later processes, if not the newest
         self._first_version = old_version if is_upgraded else NEWEST
         self._chance = random.Random(f"shells of {seed}")
         self.first_roster = roster = roster_of(nodes, shards, replicas)
@@ -277,7 +279,8 @@ class SimCluster:
         limits = self.limits
         is_first = sim.id in self.first_roster.members and sim.id not in self._started
         self._started.add(sim.id)
-        sim.version, sim.reached = self._first_version if is_first else NEWEST, lambda: 0
+        sim.version = self._first_version if is_first else self.programs.get(sim.id, NEWEST)
+        sim.reached = lambda: 0
         pace = Pace(random.Random(f"pace of {sim.id} at {sim.boot}, {limits.faults}"), limits.pause_chances)
         options = HostOptions(
             sim.id,
@@ -287,6 +290,7 @@ class SimCluster:
             heartbeat_ticks=limits.heartbeat_ticks,
             silent_ms_max=limits.silent_ms_max,
             version=sim.version,
+            floor=FLOOR if sim.version > FLOOR else FIRST,
             dead_node_ms=limits.dead_node_ms,
             work_clock_ns=pace.work_clock_ns if pace.chance else int,
         )
@@ -382,10 +386,6 @@ class SimCluster:
             return
         if running := self.running():
             membership = membership_of(self.cores[self._chance.choice(running)])
-            if not membership.requests.is_enabled and membership.roster.named(profile.name) is not None:
-                # An upgrade waits for every member, so a blank one must get in without a new roster.
-                self._admitted(profile, membership.roster)
-                return
             request = membership.requests.submit(
                 partial(membership.admit, profile=profile),
                 lambda outcome: self.world.after(1, lambda: self._admitted(profile, outcome)),

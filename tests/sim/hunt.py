@@ -124,7 +124,6 @@ MUTANTS = {
     "unbound": links.UNBOUND_MUTANTS,
     "overtaken": links.OVERTAKEN_MUTANTS,
     "in-doubt": links.IN_DOUBT_MUTANTS,
-    "delayed-stream": streams.DELAYED_MUTANTS,
     "reused-id": mqtt.REUSED_ID_MUTANTS,
     "late-values": mqtt.LATE_VALUE_MUTANTS,
     "late-copies": mqtt.LATE_COPY_MUTANTS,

@@ -7,17 +7,15 @@ from unittest import mock
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.records import MovePhase, MovePlan, MoveReason, QueueRecord
+from node.broker.metadata.records import MovePlan, MoveReason, QueueRecord
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.moves.states import MoveStates, Stage
+from node.broker.queues.moves.states import MoveStates
 from node.broker.queues.state.queue import Queue
-from node.broker.version import Behaviour
 from node.control.queue_moves import busy_queues, coordinator, copy_sender, policy, traffic, transfers
 from node.core import NodeCore
 from node.message.field_types import Table
 from node.session.interfaces import QueueMoved
-from tests.broker.queues.copying import seal_queue
-from tests.node.parts import backups_of, groups_of, handles_of, health_of, roster_at
+from tests.node.parts import backups_of, groups_of, health_of, roster_at
 from tests.sim.checks.history import Violation, require
 from tests.sim.clients.actors import Consumer
 from tests.sim.part import Part
@@ -90,9 +88,7 @@ class Moves(Part):
         core = self.run.cluster.cores[self._chance.choice(running)]
         self.run.world.wake(self.run.world.nodes[core.node_id])
         plans, roll = core.metadata.moves.plans, self._chance.random()
-        if not core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
-            self._move_as_old_leader(core)
-        elif plans and roll < 0.04:
+        if plans and roll < 0.04:
             uid = self._chance.choice(list(plans))
             self.run.world.note(f"n{core.node_id}", "cancels", plans[uid])
             core.submit(METADATA_GROUP, changes.cancel_move_plan(0, uid, plans[uid].id))
@@ -119,36 +115,11 @@ class Moves(Part):
         shards = range(1, roster_at(core).shard_count + 1)
         return self._chance.choice([gid for gid in shards if gid != record.group])
 
-    def _move_as_old_leader(self, core: NodeCore) -> None:
-        """Up to release 1.0, a leader begins a cutover without a plan, and seals the queue once it is empty."""
-        if not all(core.has_version(gid, Behaviour.RELEASE_0_4) for gid in handles_of(core)):
-            return
-        for uid, move in core.metadata.moves.active.items():
-            if move.phase is MovePhase.DRAINING and move.source in core.shards:
-                state = core.shards[move.source].state_of(MoveStates).get(uid)
-                if state[:2] == (move.id, Stage.STOPPING) and roster_at(core).members.keys() <= set(
-                    state.nodes
-                ):
-                    core.submit(move.source, seal_queue(0, uid, move.id, move.target))
-        record = core.metadata.topology.queue_by_uid(self._chance.choice(list(self._names)))
-        if (
-            record is not None
-            and _is_drained(core, record)
-            and core.has_group(target := self._target(core, record))
-        ):
-            core.submit(
-                METADATA_GROUP, changes.begin_queue_cutover(0, record.uid, source=record.group, target=target)
-            )
-
     def _count_moves(self, sim: SimNode, turn: Any) -> None:
         for output in turn.outputs:
             if isinstance(output, QueueMoved):
                 self.run.world.note(f"n{sim.id}", "moved", output)
                 self.run.changes["queues moved" if output.is_done else "moves aborted"] += 1
-                is_old = self.run.cluster.cores[sim.id].metadata.version < Behaviour.RELEASE_1_1
-                self.run.changes["empty queues moved before the end of an upgrade"] += (
-                    output.is_done and is_old
-                )
 
     def _count_contents(self, queue: Queue) -> None:
         """At its seal, after which it always arrives."""

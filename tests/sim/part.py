@@ -3,7 +3,7 @@
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR
 from node.message.field_types import Table
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ class Part:
         since: the oldest behaviour version under which it can begin.
     """
 
-    since = FIRST
+    since = FLOOR
 
     def __init__(self, run: Run) -> None:
         self.run = run

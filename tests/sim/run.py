@@ -11,7 +11,7 @@ from cluster.membership import planner
 from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.membership.usage import Usage
 from cluster.replication.envelope import PeerProtocolError
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR
 from cluster.roster import Roster, State
 from node.broker.errors import UnknownCommand
 from node.broker.queues.moves.states import MoveStates
@@ -101,7 +101,7 @@ class Run:
         may_lack_memory: the nodes have a small limit, so the memory guard may refuse clients.
     """
 
-    OLD_VERSIONS = (FIRST, *[each for each in Behaviour if each < NEWEST])
+    OLD_VERSIONS = tuple(each for each in Behaviour if FLOOR <= each < NEWEST)
 
     def __init__(
         self,
@@ -122,7 +122,7 @@ class Run:
             traits = {name for name, (every, rest) in TRAITS.items() if seed % every == rest}
         self.has_fixed_members, self.traits = has_fixed_members, traits
         self.is_calm = not has_fixed_members and mode == "safety" and "calm" in traits
-        self.is_upgraded, self.old_version = "upgrade" in traits and not self.is_calm, FIRST
+        self.is_upgraded, self.old_version = "upgrade" in traits and not self.is_calm, FLOOR
         self.changes: Counter[str] = Counter()  # what has happened
         self.relay_checks: RelayChecks | None = None  # only where a node can lack a replica
         self.calm_checks: calm.CalmChecks | None = None

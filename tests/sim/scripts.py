@@ -7,7 +7,6 @@ from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import LinkAction
 from node.broker.queues import commands, engine
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueBindOk
 from node.session.delivery import client_credit
 from tests.amqp_client import ClientEvent, Replied
@@ -32,8 +31,6 @@ from tests.sim.play import Play
 from tests.sim.protocols.parts import Amqp10
 from tests.sim.queues import FANNED, Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
-from tests.sim.streams.model import StreamModel
-from tests.sim.streams.part import STREAM, Streams
 from tests.sim.world import LinkRules, SimNode
 
 GRACE_MS = 1_000
@@ -338,25 +335,6 @@ class MovingBacklogs(Story):
                     run.world.start(1)
 
 
-class DelayedStream(Story):
-    """A leader of release 1.0 moves each queue that is drained. A stream looks empty: its messages are delayed."""
-
-    @classmethod
-    def staged(cls, seed: int) -> Run:
-        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
-        run.limits = Limits(actor_ms=50)
-        run.is_upgraded, run.old_version = True, Behaviour.RELEASE_1_0
-        streams = Streams(run, random.Random(seed))
-        streams.stream = StreamModel(run, run.rng, STREAM, "delayed")
-        streams.stream.delays_ms = (GRACE_MS // 2,)
-        run.parts = [streams, Moves(run), cls(run)]
-        return run
-
-    def play(self) -> None:
-        self.run.faults.stop()
-        self.run.wait(GRACE_MS // 2)
-
-
 def unbound_destination(seed: int) -> Run:
     """The destination of a shovel loses its binding again and again, and nothing else fails."""
     run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
@@ -616,7 +594,6 @@ SCRIPTS = {
     "unbound": unbound_destination,
     "overtaken": overtaking_confirms,
     "in-doubt": PauseInDoubt.staged,
-    "delayed-stream": DelayedStream.staged,
     "late-filters": LateFilters.staged,
     "reused-id": ReusedPacketId.staged,
     "late-values": LateValues.staged,

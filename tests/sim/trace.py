@@ -21,7 +21,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.roster import Roster
-from cluster.transport.legacy import notes
+from cluster.transport.send_queue import NOTE_TYPES
 
 LINES_KEPT = 40
 
@@ -93,8 +93,8 @@ def _peer_message(message: PeerMessage) -> str:
         case RelayFrame():
             end = "over" if message.is_over else len(message.payload)
             return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
-        case _ if type(message) in notes.ENCODERS:
-            return f"g{getattr(message, 'group', 0)}:note({len(notes.encode(message)[1])})"
+        case _ if type(message) in NOTE_TYPES:
+            return f"g{getattr(message, 'group', 0)}:{type(message).__name__}"
         case RelayRequest():
             return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"
         case RelayStatus():

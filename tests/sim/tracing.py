@@ -14,7 +14,6 @@ from unittest.mock import patch
 
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
-from node.broker.version import Behaviour
 from node.message.properties import BasicProperties, decode_header
 from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import NoteRing, Source
@@ -68,7 +67,7 @@ class Tracing(Part):
 
     def begin(self) -> None:
         core = next(iter(self.run.cluster.cores.values()))
-        if self.run.seed % 2 and core.has_version(0, Behaviour.RELEASE_1_0):
+        if self.run.seed % 2:
             rule = Rule("/", "all", None, "#", 1 << 60, "guest")
             core.submit(0, changes.set_parameter(0, "", TRACE_RULE_COMPONENT, "all", rule._asdict()))
             self.run.world.wake(self.run.world.nodes[core.node_id])

@@ -15,8 +15,8 @@ from typing import Any, Protocol
 from cluster.cluster_time import SLEW_DIVISOR
 from cluster.interfaces import DamagedRow
 from cluster.replication.envelope import Envelope, RelayFrame, SnapshotPart
-from cluster.replication.version import FIRST, NewerVersion, incompatibility
-from cluster.transport.legacy import notes
+from cluster.replication.version import FIRST, UnsupportedVersion, incompatibility
+from cluster.transport.send_queue import NOTE_TYPES
 from tests.sim.disk import Disk
 from tests.sim.trace import LINES_KEPT, Line
 
@@ -210,7 +210,7 @@ class World:
         self.note(f"n{node}", "start", "boot", sim.boot - START_MS)
         try:
             sim.process = self._start(self, sim)
-        except NewerVersion as error:
+        except UnsupportedVersion as error:
             self._too_old(sim, error)
             return
         boot = sim.boot
@@ -221,7 +221,7 @@ class World:
                 self.plan_connect(other, node)
         self.wake(sim)
 
-    def _too_old(self, sim: SimNode, error: NewerVersion) -> None:
+    def _too_old(self, sim: SimNode, error: UnsupportedVersion) -> None:
         """The program is older than the data on the disk, and ends."""
         self.note(f"n{sim.id}", "stops", error)
         sim.last_words = str(error)
@@ -365,7 +365,7 @@ class World:
         self.touched[sim.id] = sim
         try:
             turn = sim.process.flush(self.now_ms + sim.clock_ms)
-        except NewerVersion as error:
+        except UnsupportedVersion as error:
             self.crash(sim.id)
             self._too_old(sim, error)
             return
@@ -470,9 +470,7 @@ class World:
 
     def _hold_back_relayed(self, source: int, target: int, envelope: Envelope) -> Envelope:
         """A bad link stops Raft too, and then there is little to relay. This hits the relay alone."""
-        held = [
-            message for message in envelope.peer_messages if type(message) in (RelayFrame, *notes.ENCODERS)
-        ]
+        held = [message for message in envelope.peer_messages if type(message) in (RelayFrame, *NOTE_TYPES)]
         if not held or self._draw(0, 99) >= self.relay_trouble:
             return envelope
         if delay_ms := self.random.choice((0, 3, 10, 30, 200)):

@@ -4,8 +4,6 @@ Each line: class id, method id, name (`*` synchronous, `#` with content), the ar
 o octet, s short, l long, L longlong, b bit, S shortstr, X longstr, T table.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from node.protocols.amqp091.wire.fields import METHODS_BY_ID

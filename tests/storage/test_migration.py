@@ -1,6 +1,5 @@
 """Data directories of earlier formats are taken over. test_releases.py does that with what real releases wrote."""
 
-import zlib
 from pathlib import Path
 
 import lmdb
@@ -8,15 +7,9 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from node.storage.errors import DamagedStore, UnknownVersion
-from node.storage.journal import codec, record
+from node.storage.journal import record
 from node.storage.journal.journal import SEGMENTS
-from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries
-
-
-def crc32(*parts: bytes) -> int:
-    """The checksum of formats 3 and 4."""
-    return zlib.crc32(b"".join(parts))
 
 
 def convert_to_legacy(path: Path, stored_format: str, **others: str) -> bytes:
@@ -31,11 +24,9 @@ def convert_to_legacy(path: Path, stored_format: str, **others: str) -> bytes:
             for name, value in {"format": stored_format, "journal": flushed.decode(), **others}.items():
                 txn.put(name.encode(), value.encode(), db=meta)
             txn.delete(b"groups", db=meta)
-            if stored_format == "3":
-                txn.delete(b"journal", db=meta)
     for segment in range(SEGMENTS):
         file = path / f"journal.{segment}"
-        file.unlink() if stored_format == "3" else file.write_bytes(bytes(SEGMENT_BYTES))
+        file.write_bytes(bytes(SEGMENT_BYTES))
     return rows[b"uuid"][4:]
 
 
@@ -47,17 +38,10 @@ def written(path: Path) -> None:
     harness.close()
 
 
-@pytest.mark.parametrize("stored_format", ["3", "4", "5"])
-def test_legacy_directory_is_migrated(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stored_format: str
-) -> None:
+def test_legacy_directory_is_migrated(tmp_path: Path) -> None:
     """With what it holds; it is an intact directory of the present format then."""
-    with monkeypatch.context() as before:
-        if stored_format != "5":
-            before.setattr(schema, "checksum", crc32)
-            before.setattr(codec, "encode", record.encode)
-        written(tmp_path)
-    convert_to_legacy(tmp_path, stored_format)
+    written(tmp_path)
+    convert_to_legacy(tmp_path, "5")
     harness = Harness(tmp_path)
     for last in (3, 4, 5):
         assert harness.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1)
@@ -103,7 +87,7 @@ def test_changed_bit_in_the_format_does_not_drop_the_journal(tmp_path: Path) -> 
         meta = environment.open_db(b"meta")
         with environment.begin(write=True) as txn:
             txn.put(b"format", b"4", db=meta)
-    with pytest.raises(DamagedStore, match="not one of format 4"):
+    with pytest.raises(DamagedStore, match="not one of format '4'"):
         Harness(tmp_path)
 
 

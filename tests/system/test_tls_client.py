@@ -24,7 +24,7 @@ from node.auth.remote import backend
 from node.cli.http_client import Request, Target, send_request
 from node.links.uri import parse_uri
 from node.net.outbound.tls_options import client_tls
-from node.system.tls_client import verifying_context, without_system_cas
+from node.system.tls_client import verifying_context
 
 NAME = "server.test"
 CLIENTS: dict[str, Callable[[Path], ssl.SSLContext]] = {
@@ -88,7 +88,7 @@ def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, name: str = NAME
 @pytest.mark.parametrize("client", list(CLIENTS)[:-1])
 def test_ca_is_read_as_windows_saves_it(client: str, tmp_path: Path) -> None:
     server, ca = make_server(tmp_path), tmp_path / "ca.pem"
-    ca.write_text(ca.read_text(), encoding="utf-16", newline="\r\n")
+    ca.write_text(ca.read_text(), encoding="utf-8-sig", newline="\r\n")
     shake_hands(CLIENTS[client](ca), server)
 
 
@@ -126,13 +126,3 @@ def test_no_other_module_takes_the_default_context() -> None:
     takes_default = re.compile(r"create_default_context|urlopen\(")
     modules = Path(node.__file__).parent.rglob("*.py")
     assert [each.name for each in modules if takes_default.search(each.read_text())] == ["tls_client.py"]
-
-
-@pytest.mark.parametrize("chosen", [None, "ca.pem"])
-def test_system_cas_are_back_after_the_imports(chosen: str | None, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.delenv("SSL_CERT_FILE", raising=False)
-    if chosen:
-        monkeypatch.setenv("SSL_CERT_FILE", chosen)
-    with without_system_cas():
-        assert verifying_context().cert_store_stats()["x509_ca"] == 0
-    assert os.environ.get("SSL_CERT_FILE") == chosen

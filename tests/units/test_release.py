@@ -1,4 +1,4 @@
-"""Runs the parsers of release 1.1.0 beside today's: what it took keeps its meaning, and it reads what we store."""
+"""Runs the parsers of the last release beside today's: what it took keeps its meaning, and it reads what we store."""
 
 import argparse
 import datetime as dt
@@ -22,7 +22,7 @@ from node.config.quantities import BytesPerSecondField, MillisecondsField, Secon
 from node.fatal_errors import ConfigError
 from node.runtime.rabbitmq_compat import conf_keys
 from node.units import parse_duration_ms, parse_rate
-from tests.compatibility.releases import check_out_or_skip
+from tests.compatibility.releases import NEWEST, check_out_or_skip
 
 NOW = dt.datetime(2026, 3, 1, 12, tzinfo=dt.UTC)
 NUMBERS = [
@@ -52,19 +52,20 @@ import argparse, datetime, json, sys
 sys.path.insert(0, sys.argv[1])
 from pydantic import TypeAdapter
 from node.broker.queue_arguments import age_ms, rate_interval_ns
-from node.cli.arguments import count
-from node.cli.commands.message_ops import duration_ms
+from node.cli import quantities
 from node.cli.times import parse_time_ms
-from node.config.model import SizeField
-from node.config.settings import ConfigError
-from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, parse_size
+from node.config.quantities import MillisecondsField, SecondsField
+from node.fatal_errors import ConfigError
+from node.runtime.rabbitmq_compat import conf_keys
+from node.units import parse_bytes_per_s, parse_size
 
-integer, size = TypeAdapter(int).validate_python, TypeAdapter(SizeField).validate_python
 places = {{
-    "stored age": age_ms, "stored rate": rate_interval_ns, "--in": duration_ms, "--older": count, "--max-bytes": count,
-    "--since": lambda text: parse_time_ms(text, {NOW!r}), "--max-age": lambda text: text if age_ms(text) else None,
-    "_s": integer, "_ms": integer, "_bytes": size, "_bytes_per_s": size,
-    "rabbitmq.conf": lambda text: parse_size(ConfEntry("", text, "", "")),
+    "stored age": age_ms, "stored rate": rate_interval_ns, "--in": quantities.duration_ms,
+    "--older": quantities.duration_s, "--max-bytes": quantities.size_bytes, "--max-age": quantities.age,
+    "--since": lambda text: parse_time_ms(text, {NOW!r}),
+    "_s": TypeAdapter(SecondsField).validate_python, "_ms": TypeAdapter(MillisecondsField).validate_python,
+    "_bytes": parse_size, "_bytes_per_s": parse_bytes_per_s,
+    "rabbitmq.conf": lambda text: conf_keys.parse_size(conf_keys.ConfEntry("", text, "", "")),
 }}
 def read(parse, text):
     try:
@@ -108,7 +109,7 @@ def stored(name: str, text: str) -> Any:
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Readings:
-    sources = check_out_or_skip("1.1.0", tmp_path_factory.mktemp("release"))
+    sources = check_out_or_skip(NEWEST, tmp_path_factory.mktemp("release"))
     rewritten = [stored(name, text) for name in ("x-max-age", "x-delivery-rate") for text in TEXTS]
     texts = json.dumps([*TEXTS, *rewritten, f"{'0' * 5000}1s", f"{'9' * 5000}Y", f"1/{'0' * 5000}1s"])
     command = [sys.executable, "-P", "-c", RELEASE_PROGRAM, str(sources)]
@@ -128,8 +129,7 @@ def test_what_the_release_took_keeps_its_meaning(release: Readings, place: str) 
     taken = {text: release[place][text] for text in TEXTS if release[place][text] is not None}
     assert len(taken) >= 5
     now = {text: read(PLACES[place], text) for text in taken}
-    is_float = place.startswith("_bytes")  # the release read some sizes as floats, and lost the 17th digit
-    assert now == (pytest.approx(taken, rel=1e-15) if is_float else taken)
+    assert now == taken
 
 
 def test_apply_reads_every_text_as_the_release_does(release: Readings) -> None:

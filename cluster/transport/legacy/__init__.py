@@ -1,1 +1,1 @@
-"""The encodings between nodes that exist only because a release needs them. Each module names its releases."""
+"""The encodings between nodes that exist only because the last release sends them. They are read, and never written."""

@@ -1,16 +1,12 @@
-"""The peer messages that 0.4.0 needs as notes: a group, and a list of numbers whose first is the kind.
+"""The peer messages that release 1.2 sends as notes: a group, and a list of numbers whose first is the kind.
 
 count u32, numbers u64 ..., and then the excerpts of a `RecordsReply`
-
-0.4.0 does not know the `MemoryReport`. It skips an unknown note, but would end the connection at an unknown type.
 """
 
 import struct
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from hashlib import blake2b
-from itertools import chain
-from typing import Any
 
 from cluster.replication.envelope import (
     Flows,
@@ -24,17 +20,7 @@ from cluster.replication.envelope import (
 )
 
 _COUNT_LAYOUT = struct.Struct(">I")
-_flat = chain.from_iterable
 
-ENCODERS: dict[type, Callable[[Any], Iterable[int]]] = {
-    RecordsRequest: lambda m: (1, *_flat(m.spans)),
-    RecordsReply: lambda m: (2, *m.repairing),
-    Flows: lambda m: (3, *_flat(m.flows)),
-    FlowSubscription: lambda m: (4, *m.uids),
-    StoredBytes: lambda m: (5, *_flat([(_digest(vhost), size) for vhost, size in m.by_vhost.items()])),
-    UsageReport: lambda m: (6, m.free_bytes, *_flat(m.shards)),
-    MemoryReport: lambda m: (7, *m),
-}
 _READERS: dict[int, Callable[[int, tuple[int, ...], memoryview], PeerMessage]] = {
     1: lambda group, numbers, _: RecordsRequest(group, _split_into_rows(numbers, 4)),
     2: lambda group, numbers, excerpts: RecordsReply(group, numbers, _COUNT_LAYOUT.pack(0) + excerpts),
@@ -44,15 +30,6 @@ _READERS: dict[int, Callable[[int, tuple[int, ...], memoryview], PeerMessage]] =
     6: lambda _, numbers, __: UsageReport(numbers[0], _split_into_rows(numbers[1:], 3)),
     7: lambda _, numbers, __: MemoryReport(numbers[0], numbers[1]),
 }
-
-
-def encode(message: PeerMessage) -> tuple[int, bytes]:
-    """The group and the note."""
-    numbers = [*ENCODERS[message.__class__](message)]
-    packed = struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)
-    if type(message) is RecordsReply:
-        packed += memoryview(message.payload)[_COUNT_LAYOUT.size :]
-    return getattr(message, "group", 0), packed
 
 
 def decode(group: int, note: bytes) -> PeerMessage | None:

@@ -1,28 +1,6 @@
-"""The queries that 0.3.0 and 0.4.0 spell in ways of their own. Any other is `{"about": NAME, FIELD: VALUE, ...}`.
-
-Both releases need "clients" and "close"; only 0.4.0 needs the others.
-"""
+"""The queries that release 1.2 spells in ways of its own. Any other is `{"about": NAME, FIELD: VALUE, ...}`."""
 
 from typing import Any
-
-
-def to_legacy_form(query: dict[str, Any]) -> dict[str, Any]:
-    match query:
-        case {"about": "clients", "kind": kind, **fields}:
-            query = {"about": kind, **fields}
-        case {"about": "first connections", **fields}:
-            query = {"about": "connections", **fields}
-        case {"about": "close" | "close user" as about, "name": name, **fields}:
-            query = {about: name, **fields}
-        case {"about": "scrape", **fields}:
-            query = {"scrape": fields}
-        case {"about": "recovery progress"}:
-            query = {"recovery": {"progress": True}}
-        case {"about": "queues in", "groups": groups}:
-            query = {"recovery": {"queues_in": groups}}
-        case {"about": "recovery step", **fields}:
-            query = {"recovery": {"hold" if key == "pause" else key: value for key, value in fields.items()}}
-    return query
 
 
 def from_legacy_form(query: dict[str, Any]) -> dict[str, Any]:

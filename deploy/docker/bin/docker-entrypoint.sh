@@ -1,8 +1,7 @@
 #!/bin/bash
 # The arguments of the container are those of `warren`, unless they name a program, as they do for RabbitMQ's image.
 
-# The Helm chart passes these as POD_... variables, because it also runs images of earlier releases, which refuse a
-# WARREN_... variable that they do not know.
+# The Helm chart passes these as POD_... variables, so that a WARREN_... variable of the user takes precedence.
 if [[ ${POD_ZONE_FILE-} ]]; then
   [[ ${POD_ZONE-} || ! -s $POD_ZONE_FILE ]] || POD_ZONE=$(<"$POD_ZONE_FILE")
   for setting in SEEDS ADVERTISE HOST ZONE; do

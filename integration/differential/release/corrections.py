@@ -48,6 +48,7 @@ CORRECTIONS: dict[str, list[Correction]] = {
     "1.0.0": [],
     "1.1.0": [],
     "1.2.0": [
+        Correction(r"^warren logs --json .*\.tells$", "", "", "it repeated the field description"),
         Correction(
             r'/get \{.*"ackmode": .* body\[\]\.redelivered$',
             "^True$",

@@ -1,9 +1,7 @@
 """How much of each generator is run."""
 
 from collections.abc import Iterable
-from typing import NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 
 class Size(NamedTuple):
@@ -12,5 +10,5 @@ class Size(NamedTuple):
     seeds: range
     every: int = 1
 
-    def sample(self, cases: Iterable[T]) -> list[T]:
+    def sample[T](self, cases: Iterable[T]) -> list[T]:
         return list(cases)[:: self.every]

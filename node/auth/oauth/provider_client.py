@@ -7,18 +7,15 @@ import urllib.request
 from base64 import b64encode
 from collections.abc import Callable, Coroutine, Mapping
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from urllib.parse import unquote, urlsplit
 
 import aiohttp
 
 from cluster.backoff import Backoff
-from node.config.pem import as_memory_file, read_pem
-from node.config.textfile import TextError
+from node.auth.client_tls import load_client_tls
+from node.fatal_errors import ConfigError
 from node.limits import HANDSHAKE_TIMEOUT_MS
-from node.system.tls_client import verifying_context
-
-T = TypeVar("T")
 
 ANSWER_BYTES_MAX: Final = 256 << 10
 FETCH_S_MAX: Final = HANDSHAKE_TIMEOUT_MS / 1000 / 2
@@ -65,15 +62,10 @@ def converse[T](
 
 def client_tls_context(ca_file: Path | None) -> ssl.SSLContext:
     """The TLS context for requests to the server. Raises ProviderError."""
-    if ca_file is None:
-        return verifying_context()
     try:
-        with as_memory_file(read_pem(ca_file)) as path:
-            return verifying_context(path)
-    except TextError as error:
+        return load_client_tls(lambda name: f"oauth_{name}", ca=ca_file, certificate=None, key=None)
+    except (ConfigError, OSError) as error:
         raise ProviderError(str(error)) from None
-    except OSError:
-        raise ProviderError(f"{ca_file} is not a certificate in PEM") from None
 
 
 async def fetch(session: aiohttp.ClientSession, url: str) -> bytes:

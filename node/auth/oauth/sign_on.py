@@ -11,7 +11,7 @@ from base64 import b64encode
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote, quote_plus
 
 import jwt
@@ -24,7 +24,6 @@ from node.auth.oauth.provider_client import ProviderError, converse, discovery_u
 from node.config.settings import Config
 from node.config.sign_on import check_provider_url, issuer_id
 
-T = TypeVar("T")
 Json = dict[str, Any]
 
 REQUESTS_MAX: Final = 4
@@ -191,7 +190,7 @@ class SignOn:
                 raise ProviderError(f"the {name} of {self._url} {error}") from None
         return metadata
 
-    async def _run(self, address: str, blocking: Callable[[], T], weight: int = 1) -> T:
+    async def _run[T](self, address: str, blocking: Callable[[], T], weight: int = 1) -> T:
         async def work() -> T:
             await asyncio.sleep(self._take_turn(time.monotonic()))
             return await asyncio.get_running_loop().run_in_executor(self._threads, blocking)

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from typing import Final, TypeVar
+from typing import Final
 
 from node.auth.remote.backend import Account, Login, Unavailable, client_tls_context, question_fields
 from node.auth.remote.ldap_connection import (
@@ -33,8 +33,6 @@ from node.auth.remote.ldap_queries import (
 )
 from node.config.settings import Config, ConfigError
 from node.session.access.remote_grant import AccessQuestion
-
-T = TypeVar("T")
 
 _AS_USER: Final = "as_user"
 
@@ -94,7 +92,7 @@ class LdapDirectory:
 
         return bool(await self._in_thread(decide))
 
-    async def _in_thread(self, work: Callable[[LdapConnection], T]) -> T | None:
+    async def _in_thread[T](self, work: Callable[[LdapConnection], T]) -> T | None:
         """None: the server has refused the user's own password."""
         connection = LdapConnection(self._servers, self._config.auth_timeout_ms / 1000)
 

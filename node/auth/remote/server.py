@@ -12,7 +12,7 @@ import secrets
 from collections import OrderedDict, deque
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cluster.rate_limited_log import RateLimitedLog
 from node.auth.client_address import network_of
@@ -26,7 +26,6 @@ from node.session.interfaces import BAD_CREDENTIALS, CheckAccess
 
 logger = logging.getLogger(__name__)
 
-T = TypeVar("T")
 
 ALLOWED_CACHE_MAX: Final = 100_000
 REFUSED_CACHE_MAX: Final = 10_000
@@ -88,7 +87,7 @@ class RemoteServer:
             principal, account.tags, self.backend.open_kinds, has_topics=self.backend.has_topics
         )
 
-    def start(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """A task that ends with the node."""
         task = asyncio.create_task(work)
         self._tasks.add(task)

@@ -3,7 +3,6 @@
 import random
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from cluster.backoff import Backoff
 from node.backup.errors import BackupError
@@ -14,8 +13,6 @@ BACKOFF_MS_MIN = 100
 BACKOFF_MS_MAX = 10_000
 REPORT_INTERVAL_S = 10.0
 CLEANUP_ATTEMPTS_MAX = 3
-
-T = TypeVar("T")
 
 
 class TransientFailure(BackupError):
@@ -45,7 +42,7 @@ class Retries:
         """For tidying up, which is not worth a wait."""
         return Retries(lambda _: None, min(CLEANUP_ATTEMPTS_MAX, self._attempts_max or CLEANUP_ATTEMPTS_MAX))
 
-    def run(self, attempt: Callable[[], T]) -> T:
+    def run[T](self, attempt: Callable[[], T]) -> T:
         """Raises BackupError, but never TransientFailure. A request that an attempt makes shares the attempt's time."""
         if self._request_began_at is not None:
             return self._repeat(attempt, self._request_began_at)
@@ -59,7 +56,7 @@ class Retries:
             self._report_wait(f"the store answers again after {waited_s:.0f} s: going on")
         return result
 
-    def _repeat(self, attempt: Callable[[], T], began: float) -> T:
+    def _repeat[T](self, attempt: Callable[[], T], began: float) -> T:
         attempts, backoff = 0, Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         while True:
             attempts += 1

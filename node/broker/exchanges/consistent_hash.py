@@ -10,7 +10,7 @@ from hashlib import blake2b
 from typing import Any
 
 from node.broker.argument_tables import Arguments, show
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
 
@@ -19,7 +19,7 @@ HASH_PROPERTIES = ("message_id", "correlation_id", "timestamp")
 _MIX_1, _MIX_2, _ALL_BITS = 0xBF58476D1CE4E5B9, 0x94D049BB133111EB, (1 << 64) - 1
 
 
-class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
+class ConsistentHash[BindingT: BindingView](ExchangeType[BindingT], name="x-consistent-hash"):
     """The routing key of a binding is its weight: a binding with the key 2 gets twice as many messages as one with 1.
 
     The exchange hashes the routing key of a message. Its arguments hash-header or hash-property can name something

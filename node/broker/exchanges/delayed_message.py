@@ -6,12 +6,12 @@ Queues delay messages, whatever exchange the messages came through (node/broker/
 from collections.abc import Collection
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
 
-class DelayedMessage(ExchangeType[BindingT], name="x-delayed-message"):
+class DelayedMessage[BindingT: BindingView](ExchangeType[BindingT], name="x-delayed-message"):
     """This type never routes a message itself: `matcher` returns a matcher of the other type."""
 
     __slots__ = ()

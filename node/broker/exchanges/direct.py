@@ -4,11 +4,11 @@ from collections.abc import Collection, Hashable, Sequence
 
 from node.broker.argument_tables import Arguments
 from node.broker.compact import SmallSet, with_item, without_item
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType, KeyIndex, signature_of
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType, KeyIndex, signature_of
 from node.broker.exchanges.routable import RoutableMessage
 
 
-class Direct(ExchangeType[BindingT], name="direct"):
+class Direct[BindingT: BindingView](ExchangeType[BindingT], name="direct"):
     __slots__ = ("_by_key", "_signatures")
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:

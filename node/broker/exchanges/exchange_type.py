@@ -5,7 +5,7 @@ exchange, and caches the routes.
 """
 
 from collections.abc import Collection, Hashable, Sequence
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from node.broker.argument_tables import Arguments
 from node.broker.exchanges.routable import RoutableMessage
@@ -27,9 +27,6 @@ class BindingView(Protocol):
 
     @property
     def destination(self) -> Hashable: ...
-
-
-BindingT = TypeVar("BindingT", bound=BindingView)
 
 
 class ExchangeType[BindingT: BindingView]:

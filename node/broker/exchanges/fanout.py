@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Sequence
 
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
 
-class Fanout(ExchangeType[BindingT], name="fanout"):
+class Fanout[BindingT: BindingView](ExchangeType[BindingT], name="fanout"):
     __slots__ = ()
     uses_routing_key = False
 

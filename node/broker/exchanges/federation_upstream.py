@@ -12,7 +12,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, Final, NamedTuple
 
 from node.broker.argument_tables import Arguments, type_class
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
@@ -69,7 +69,9 @@ def may_forward(path: list[Any], downstream: Site, hops_max: int) -> bool:
     return not path or (len(path) < hops_max and not downstream.is_on(path))
 
 
-class FederationUpstream(ExchangeType[BindingT], name="x-federation-upstream", since=Behaviour.RELEASE_0_5):
+class FederationUpstream[BindingT: BindingView](
+    ExchangeType[BindingT], name="x-federation-upstream", since=Behaviour.RELEASE_0_5
+):
     __slots__ = ("_downstream", "_hops_max")
     fixed_arguments = (MAX_HOPS_ARGUMENT,)
     uses_routing_key = False

@@ -4,7 +4,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Any
 
 from node.broker.argument_tables import Arguments, decode_table, erlang_term
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
 from node.message.field_types import type_name
@@ -17,7 +17,7 @@ _IndexKey = tuple[str, Hashable]
 """The name and the value of a header."""
 
 
-class Headers(ExchangeType[BindingT], name="headers"):
+class Headers[BindingT: BindingView](ExchangeType[BindingT], name="headers"):
     """Keeps a pattern for each binding, and an index, so that a message is not compared with all of them.
 
     Invariant: a message that matches a pattern has one of the (header, value) pairs under which the pattern is

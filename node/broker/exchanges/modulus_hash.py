@@ -6,12 +6,12 @@ x-consistent-hash only few do.
 
 import zlib
 
-from node.broker.exchanges.exchange_type import BindingT
+from node.broker.exchanges.exchange_type import BindingView
 from node.broker.exchanges.random import Random
 from node.broker.exchanges.routable import RoutableMessage
 
 
-class ModulusHash(Random[BindingT], name="x-modulus-hash"):
+class ModulusHash[BindingT: BindingView](Random[BindingT], name="x-modulus-hash"):
     __slots__ = ()
     uses_message = False
 

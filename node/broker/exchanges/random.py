@@ -7,11 +7,11 @@ both types do the same.
 from collections.abc import Collection, Sequence
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 
 
-class Random(ExchangeType[BindingT], name="x-random"):
+class Random[BindingT: BindingView](ExchangeType[BindingT], name="x-random"):
     """Keeps the bindings in a list, to pick one in constant time."""
 
     __slots__ = ("_binding_list",)
@@ -37,5 +37,5 @@ class Random(ExchangeType[BindingT], name="x-random"):
         return message.random_below(count)
 
 
-class LocalRandom(Random[BindingT], name="x-local-random"):
+class LocalRandom[BindingT: BindingView](Random[BindingT], name="x-local-random"):
     __slots__ = ()

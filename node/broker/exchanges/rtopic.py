@@ -7,13 +7,13 @@ patterns. The rules for patterns are the same.
 from collections.abc import Collection, Sequence
 from itertools import pairwise
 
-from node.broker.exchanges.exchange_type import BindingT
+from node.broker.exchanges.exchange_type import BindingView
 from node.broker.exchanges.topic import Topic
 from node.broker.exchanges.topic_trie import TrieNode, key_masks, split_words
 from node.broker.version import Behaviour
 
 
-class ReverseTopic(Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3):
+class ReverseTopic[BindingT: BindingView](Topic[BindingT], name="x-rtopic", since=Behaviour.RELEASE_0_3):
     __slots__ = ()
 
     def key_indexes(self) -> None:

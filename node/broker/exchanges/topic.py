@@ -7,12 +7,12 @@ also for none. An empty routing key has no words. `a..b` has three words, and on
 from collections.abc import Collection, Sequence
 
 from node.broker.argument_tables import Arguments
-from node.broker.exchanges.exchange_type import BindingT, ExchangeType, KeyIndex, signature_of
+from node.broker.exchanges.exchange_type import BindingView, ExchangeType, KeyIndex, signature_of
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.exchanges.topic_trie import TopicTrie, TrieNode
 
 
-class Topic(ExchangeType[BindingT], name="topic"):
+class Topic[BindingT: BindingView](ExchangeType[BindingT], name="topic"):
     __slots__ = ("trie",)
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:

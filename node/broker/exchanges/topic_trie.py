@@ -6,12 +6,10 @@ exponential in the number of `#`, and following all paths word by word would cos
 """
 
 from collections.abc import Collection, Hashable, Iterable, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.broker.compact import SmallSet, intern_text, with_item, without_item
 from node.sizes import CountedByOwner
-
-T = TypeVar("T")
 
 _NO_CHILDREN: Final[dict[str, Any]] = {}
 """All leaves share it, so it stays empty."""

@@ -6,7 +6,7 @@ it. A handler raises a client's mistake as an AMQP error, which becomes the valu
 A new cluster starts with the vhost `/` and the user guest (password guest, all permissions).
 """
 
-from collections.abc import Container, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Hashable, Iterable, Iterator, Mapping
 from itertools import islice
 from types import GeneratorType
 from typing import Any, Self
@@ -79,7 +79,7 @@ class MetadataMachine(MetadataParts):
         """Whether a local session routes by this replica. Not replicated."""
         self.dependencies: dict[int, int] = {}
         self._changed_index: int | None = None  # of the last entry with a change; None: any before the next
-        self._handlers = {
+        self._handlers: dict[int, Callable[..., Any]] = {
             kind: handler for part in self._parts for kind, handler in part.handlers().items()
         } | {
             ChangeKind.CLOSE_SESSION: self._close_session,

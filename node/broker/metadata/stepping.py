@@ -6,11 +6,9 @@ commands could have led. They do not see the rows.
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeVar
+from typing import Final
 
 from cluster.replication.steps import Steps
-
-T = TypeVar("T")
 
 STEP_ITEMS: Final = 64
 

@@ -11,7 +11,7 @@ from enum import IntEnum
 from functools import partial
 from heapq import heappop, heappush, heapreplace
 from itertools import chain, islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cluster.replication.steps import Steps
 from node.broker.queues.sequence import Segment, resume, runs_of, sequence_of
@@ -30,7 +30,6 @@ from node.broker.queues.state.runs import (
     returns_of,
 )
 
-T = TypeVar("T")
 Position = tuple[int, int, int, int, int, int]
 """A cursor: the place of a message among all in the same state. Browsing yields ascending positions.
 

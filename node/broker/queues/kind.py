@@ -6,7 +6,7 @@ enforces the limits and releases entries for all kinds.
 
 from abc import abstractmethod
 from collections.abc import Iterable, Sequence
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
@@ -21,8 +21,6 @@ from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import Run
 from node.sizes import Sizes
 
-Q = TypeVar("Q")
-E = TypeVar("E")
 """`Queue` and `Engine`, whose modules import this one."""
 
 Ranges = tuple[int, ...]
@@ -263,7 +261,7 @@ class Kind[Q, E]:
         yield from ()
 
 
-class EndedKind(Kind[Q, E]):
+class EndedKind[Q, E](Kind[Q, E]):
     """The kind of a queue that has ended."""
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:

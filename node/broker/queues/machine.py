@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, KeysView, Mapping
 from collections.abc import Set as AbstractSet
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cluster.replication.state_machine import ApplyContext, RelayedEffects, Row
 from cluster.replication.steps import Steps, finish
@@ -73,8 +73,6 @@ UNSAVED_RUNS_MAX = 65_536
 """Runs that move without a command each keep their old blocks in memory until a checkpoint. So many make one due."""
 UNSAVED_CONSUMERS_MAX = 4_096
 """The same for consumers that have left, of which one command can remove thousands."""
-
-S = TypeVar("S")
 
 
 class LeaderTasks(NamedTuple):
@@ -375,7 +373,7 @@ class QueueMachine:
 
     # --- queries ---
 
-    def state_of(self, kind: type[S]) -> S:
+    def state_of[S](self, kind: type[S]) -> S:
         """The state of a part. Do not change it, or keep it: `restore` may replace it."""
         return self._states[kind]  # type: ignore[return-value]  # the keys are the types of the values
 

@@ -6,9 +6,8 @@ it yields each recursive call, and receives its result.
 """
 
 from collections.abc import Generator
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 type Call[T] = Generator["Call[Any]", Any, T]
 
 

@@ -1,18 +1,14 @@
 """Finds the topic filters that match a topic."""
 
 from collections.abc import ItemsView, Iterator, Mapping, ValuesView
-from typing import TypeVar
 
 from node.broker.topics import radix
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 PREFIX_LEVELS_MAX = 8
 """A topic is looked up once for each number of levels that a prefix filter has before its `#`."""
 
 
-class _SingleItemMapping(Mapping[K, V]):
+class _SingleItemMapping[K, V](Mapping[K, V]):
     """A mapping with one item, in a fifth of a dict's memory. Most filters have one subscriber."""
 
     __slots__ = ("_key", "_value")

@@ -4,16 +4,12 @@ Every node but the root has a value or at least two children. So a path of any d
 most two nodes, and the tree's shape depends only on what it holds.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import merge
 from itertools import islice
 from types import MappingProxyType
-from typing import Any, Final, TypeVar
-
-V = TypeVar("V")
+from typing import Any, Final
 
 AddLevel = Callable[[list[str], str], None]
 STEP_LEVELS_MAX = 128
@@ -21,7 +17,7 @@ SORTED_RUN_LEVELS_MAX = 2_048
 _NO_CHILDREN: Final[Mapping[str, Any]] = MappingProxyType({})
 
 
-class Branches(dict[str, "Node[V]"]):
+class Branches[V](dict[str, "Node[V]"]):
     """The children of a node by their first level."""
 
     __slots__ = ("count", "levels")

@@ -3,12 +3,9 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import TypeVar
 
 from node.broker.topics import radix
 from node.broker.topics.radix import Node
-
-V = TypeVar("V")
 
 
 class TopicTree[V]:

@@ -77,8 +77,6 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         print_note(f"some records of {whose} up to {until} have made room for newer ones: search the log")
     if (more := len(page.get("displaced", ())) - EVICTION_NOTES_MAX) > 0:
         print_note(f"so have some records of {more} more users: ask for one with --user")
-    if not page["is_recording"]:
-        print_note("changes are recorded once all nodes run the newest release: until then, search the log")
 
 
 def _derived_columns(item: Item, name: str | None) -> Item:

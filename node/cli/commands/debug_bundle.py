@@ -16,7 +16,6 @@ import node
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
 from node.cli.command_words import WordGuard
-from node.cli.commands.doctor import get_from_new_node
 from node.cli.http_client import RequestError, Unavailable
 from node.cli.output import format_count, print_line, print_note, printable
 from node.cli.progress_line import ProgressLine
@@ -87,7 +86,7 @@ def _debug_bundle(api: ApiClient, options: argparse.Namespace) -> None:
     _check_target(file)
     with closing(_Bundle()) as bundle:
         try:
-            names = get_from_new_node(api, "debug", "nodes")["names"]
+            names = api.get("debug", "nodes")["names"]
         except Unavailable as error:
             _gather_status(api, bundle, error)
         else:

@@ -90,15 +90,11 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     if is_warren and definitions.get("users") and not (options.vhost or options.yes):
         accounts = {name: definitions.get(name) for name in ("vhosts", "users")}  # a user can name vhosts
         confirm_lockout(api, api.post("definitions", body=accounts, dry_run="true"))
-    needs_plan = is_warren and overview["product_version"].startswith(("0.", "1.0."))
-    query = {"remarks": "true"} if is_warren and not needs_plan else {}
+    query = {"remarks": "true"} if is_warren else {}
     if options.pause_links:
         query["links"] = "paused"
     for part in split_definitions(definitions):
-        # Nodes up to 1.0 have all remarks only in a dry run. It goes first, because the import may change the password
-        # of the caller.
-        plan = _dry_run_import(api, options, part) if needs_plan else None
-        remarks = api.post(*_api_path(options), body=part, **query) or plan or {}
+        remarks = api.post(*_api_path(options), body=part, **query) or {}
         left_out += remarks.get("left_out", ())
         effects = describe_effects(remarks, api.same_cluster, is_preview=False)
         for text in (*describe_remarks(remarks), *effects):
@@ -124,20 +120,11 @@ def _read(file: Path) -> dict[str, Any]:
         raise RequestError(str(error)) from None
 
 
-def _dry_run_import(
-    api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]
-) -> dict[str, Any] | None:
-    """What an import would change. None: the node is RabbitMQ, which would ignore dry_run, and import."""
-    if api.get("overview").get("product_name") != "Warren":
-        return None
-    plan: dict[str, Any] = api.post(*_api_path(options), body=definitions, dry_run="true")
-    return plan
-
-
 def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> None:
-    plan = _dry_run_import(api, options, definitions)
-    if plan is None:
+    # RabbitMQ would ignore dry_run, and import.
+    if api.get("overview").get("product_name") != "Warren":
         raise RequestError("only Warren can say what an import would change, and this node is RabbitMQ")
+    plan = api.post(*_api_path(options), body=definitions, dry_run="true")
     if options.json:
         show_json(plan)
         return

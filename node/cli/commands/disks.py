@@ -3,6 +3,7 @@
 import argparse
 import time
 from itertools import chain
+from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_name_completer
@@ -93,7 +94,7 @@ def _scrub(api: ApiClient, options: argparse.Namespace) -> None:
         raise RequestError("; ".join(failures))
 
 
-def _wait_for_scrubs(api: ApiClient, begun: list[Item], progress: ProgressLine) -> list[Item]:
+def _wait_for_scrubs(api: ApiClient, begun: list[dict[str, Any]], progress: ProgressLine) -> list[Item]:
     """Returns the last row of each node."""
     running, ended = {row["name"]: 0 for row in begun}, []
     for rows in chain([begun], api.poll("cluster", "disks", "scrub", report=progress.note)):

@@ -8,7 +8,7 @@ from collections import defaultdict
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
-from node.cli.http_client import NotFound, RequestError
+from node.cli.http_client import RequestError
 from node.cli.output import Item, format_count, print_line, printable, show_json
 from node.cli.same_cluster import SameCluster
 
@@ -23,7 +23,7 @@ def add_doctor(commands: Commands) -> None:
 
 
 def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
-    report = get_from_new_node(api, "doctor")
+    report = api.get("doctor")
     if options.json:
         show_json(report)
     else:
@@ -34,18 +34,6 @@ def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
     if unchecked := {each["item"] for each in report["unchecked"]}:
         count, reason = format_count(len(unchecked), "item"), report["unchecked"][0]["reason"]
         raise RequestError(f"{count} could not be checked fully: {reason}")
-
-
-def get_from_new_node(api: ApiClient, *path: str) -> Item:
-    """For a resource that release 1.1.0 lacks."""
-    try:
-        answer: Item = api.get(*path)
-    except NotFound:
-        raise RequestError(
-            f"the node at {api.target.where} runs an older release, so nothing was read: "
-            "give the URL of an upgraded node"
-        ) from None
-    return answer
 
 
 def _print_report(report: Item, cluster: SameCluster) -> None:

@@ -30,8 +30,8 @@ def _levels(api: ApiClient) -> dict[str, Any]:
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
-    areas = [  # "tells" is the old name of "description"
-        {"area": name, "level": levels.get(name), "description": area.description, "tells": area.description}
+    areas = [
+        {"area": name, "level": levels.get(name), "description": area.description}
         for name, area in AREAS.items()
     ]
     show_fields(options, areas, _COLUMNS, of="areas")

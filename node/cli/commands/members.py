@@ -48,7 +48,7 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
         return
     header = ["NAME", "ID", "STATE", "UP", "HOST", "ZONE", "ADDRESS", "VOTES", "LEADS"]
     rows = list(map(_row, cluster["members"]))
-    if any(member.get("processes") for member in cluster["members"]):  # an older release does not report them
+    if any(member["processes"] for member in cluster["members"]):
         header.append("PROCESSES")
         rows = [
             [*row, _describe_processes(member)] for row, member in zip(rows, cluster["members"], strict=True)
@@ -60,7 +60,7 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
         if member["note"]:
             print_line(f"{member['name']} {member['note']}")
     moves = [describe_move(move, has_bar=True) for move in moves_of(cluster)] or ["no moves"]
-    for line in (*cluster.get("why_no_moves", ()), *moves):
+    for line in (*cluster["why_no_moves"], *moves):
         print_line(line)
 
 

@@ -52,13 +52,7 @@ def add_messages(commands: Commands) -> None:
     )
     get = add_command(commands, "get", _get, "show messages of a queue", "orders --count 10", of="queue")
     get.add_argument("--count", type=count, default=1, help="how many at most (1)")
-    get.add_argument(
-        "--ack",
-        "--take",
-        dest="ack",
-        action="store_true",
-        help="remove each from the queue once it is written",
-    )
+    get.add_argument("--ack", action="store_true", help="remove each from the queue once it is written")
     add_json(get)
     consume = add_command(
         commands, "consume", _consume, "consume messages, until Ctrl-C", "orders", of="queue"

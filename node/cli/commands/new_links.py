@@ -92,7 +92,7 @@ def _read_uris(text: str) -> list[str]:
     if not text.startswith("@"):
         return [text]
     try:
-        lines = read_secret_file(Path(text[1:])).text.split("\n")
+        lines = read_secret_file(Path(text[1:])).split("\n")
     except TextError as error:
         raise argparse.ArgumentTypeError(str(error)) from None
     return [line.strip() for line in lines if line.strip()] or [""]
@@ -148,7 +148,6 @@ def _put_link_parameter(
 ) -> bool:
     """Returns whether it is new."""
     vhost = options.vhost or "/"
-    api.get("links", vhost, columns="name")  # an earlier release would store the parameter, and run nothing
     if not options.replace and options.name in fetch_link_names(api, kind, vhost):
         raise RequestError(f"the {kind} {options.name!r} exists: choose another name, or add --replace")
     body = {"value": without_unset(value) | dict(options.set)}

@@ -108,8 +108,7 @@ def add_queues(commands: Commands) -> None:
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "pause delivery from a queue; its consumers stay connected"
     add_command(group, "pause", _PAUSE_COMMAND, pause, "orders", of="queue")
-    for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
-        add_command(group, word, _RESUME_COMMAND, text, "orders", of="queue")
+    add_command(group, "resume", _RESUME_COMMAND, "resume delivery from a paused queue", "orders", of="queue")
     add_move(group)
     add_forget_ids(group)
     for parent in (group, commands):

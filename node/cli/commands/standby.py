@@ -12,8 +12,9 @@ from node.cli.changes import make_change_command
 from node.cli.destructive import ask_confirmation
 from node.cli.http_client import Conflict, RequestError, Unavailable
 from node.cli.output import Item, print_line, print_note, show_json, show_list
-from node.cli.standby_report import format_age, format_copy_time, format_size, problems, role_line
+from node.cli.standby_report import format_age, format_copy_time, problems, role_line
 from node.cli.times import format_local_time
+from node.units import format_size
 
 EXIT_NEEDS_ATTENTION = 3
 """An exit code. 1 means that the node could not be asked."""

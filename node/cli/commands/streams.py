@@ -98,7 +98,7 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
     queues = api.get(
         "queues", *[options.vhost] if options.vhost else [], only="stream", **_columns_query(options, "type")
     )
-    queues = [each for each in queues if each["type"] == "stream"]  # an older release ignores `only`
+    queues = [each for each in queues if each["type"] == "stream"]  # RabbitMQ ignores `only`
     show(options, queues, _COLUMNS, of="streams", derived=_time_columns)
 
 

@@ -124,8 +124,8 @@ def is_ready(status: dict[str, Any] | None) -> bool:
 
 
 def standby_status_of(status: dict[str, Any] | None) -> dict[str, Any] | None:
-    """What `GET /api/standby` would say. None while a node joins, and from an earlier release."""
-    return None if status is None else status.get("standby")
+    """What `GET /api/standby` would say. None while a node joins."""
+    return None if status is None else status["standby"]
 
 
 def is_standby_or_retired(status: dict[str, Any] | None) -> bool:
@@ -138,4 +138,4 @@ def is_full_member(name: str, status: dict[str, Any] | None) -> bool:
     if status is None or not is_ready(status):
         return False
     own = next(member for member in status["members"] if member["name"] == name)
-    return bool(own.get("votes", 0) >= own.get("votes_wanted", 0))
+    return bool(own["votes"] >= own["votes_wanted"])

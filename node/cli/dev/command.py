@@ -15,7 +15,6 @@ from node.storage.data_directory import is_running, lock_directory, write_file, 
 from node.storage.pid_file import PID_FILE, read_pid
 
 NODES_DEFAULT = 3
-EARLIER_RELEASE_ERROR = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
 
 
 def run_dev(
@@ -53,7 +52,7 @@ def restart_node(data: Path, name: str) -> int:
     directory = DevDirectory(data)
     if name not in directory.names():
         raise ConfigError(f"--restart: there is no node {name!r} in {data}")
-    child = Child.load(directory.config_file(name))
+    child = Child.load(directory.updated_config_file(name))
     if is_running(child.config.data):
         raise StartupError(f"node {name} is running as process {read_pid(child.config.data)}")
     if (tombstone := directory.departure(name)) is not None and not tombstone.may_rejoin:
@@ -101,12 +100,8 @@ def _find_ready_member(directory: DevDirectory) -> Child:
     deadline = time.monotonic() + READY_S_MAX
     while is_running(directory.path):
         for name in set(directory.members()).intersection(directory.names()):
-            if not directory.secret_file.exists():  # 0.1.0 made none, and its files do not load without one
-                raise StartupError(EARLIER_RELEASE_ERROR)
-            child = Child.load(directory.config_file(name))
+            child = Child.load(directory.updated_config_file(name))
             status = child.status()
-            if status is not None and "moves" not in status:
-                raise StartupError(EARLIER_RELEASE_ERROR)
             if is_standby_or_retired(status):
                 raise StartupError("--add: a standby or a retired cluster takes no new member")
             if is_ready(status):

@@ -39,12 +39,12 @@ class ProgressDeadline:
 
 
 def _membership_summary(status: dict[str, Any]) -> tuple[object, ...]:
-    """Changes while processes join and votes move. An older release reports neither."""
-    return tuple([(len(each.get("processes", ())), each.get("votes")) for each in status["members"]])
+    """Changes while processes join and votes move."""
+    return tuple([(len(each["processes"]), each["votes"]) for each in status["members"]])
 
 
 def _why_not_ready(status: dict[str, Any] | None) -> str:
     if status is None:
         return "it does not answer; "
-    moves = [describe_move(move) for move in status.get("moves", ()) if move["waits_for"]]
+    moves = [describe_move(move) for move in status["moves"] if move["waits_for"]]
     return "".join(f"{text}; " for text in moves or [alarm["text"] for alarm in status["alarms"]])

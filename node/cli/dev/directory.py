@@ -16,6 +16,7 @@ from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
 from node.cli.dev.optional_ports import OPTIONAL_PORTS, OPTIONAL_SETTINGS
 from node.config.settings import Config
+from node.config.textfile import read_text
 from node.fatal_errors import ConfigError
 from node.net.tls.ca import CertificateAuthority
 from node.storage import fsync
@@ -30,6 +31,8 @@ SECRET_BYTES = 32
 CONFIG_FILE = "warren.toml"
 CERTS_DIRECTORY = "certs"
 NODE_NAME_PATTERN = re.compile(r"n[1-9][0-9]*")
+_STORED_CA_KEY = re.compile(r"(?m)^(tls|cluster)_authority_file(?= = )")
+"""The files of releases up to 1.2 have these keys for `tls_ca_file` and `cluster_ca_file`."""
 
 
 @dataclass(slots=True, frozen=True)
@@ -109,6 +112,16 @@ class DevDirectory:
     def config_file(self, name: str) -> Path:
         return self.path / name / CONFIG_FILE
 
+    def updated_config_file(self, name: str) -> Path:
+        """For a file that is used without `write_config`: an earlier release may have written it."""
+        file = self.config_file(name)
+        # If this fails, loading the file reports what is wrong with it.
+        with contextlib.suppress(OSError, ValueError):
+            text, count = _STORED_CA_KEY.subn(r"\1_ca_file", file.read_text())
+            if count:
+                write_file(file, text, mode=0o600)
+        return file
+
     def names(self) -> list[str]:
         """The nodes that have a file, be they members or not."""
         return _sorted_node_names([file.parent.name for file in self.path.glob(f"*/{CONFIG_FILE}")])
@@ -137,7 +150,7 @@ class DevDirectory:
     def _last_written_config(self) -> dict[str, Any]:
         for name in self.names():
             with contextlib.suppress(OSError, ValueError):
-                return tomllib.loads(self.config_file(name).read_text())
+                return tomllib.loads(read_text(self.config_file(name)))
         return {}
 
     def departure(self, name: str) -> Tombstone | None:
@@ -186,14 +199,14 @@ class DevDirectory:
         values = {"name": name, "data": str(home), **ports.listeners(name)}
         if name in founders:
             values["peers"] = ",".join(f"{each}={ports.listeners(each)['cluster']}" for each in founders)
-        # Only once the members have changed: until then, an earlier release can run a node from this file.
-        # A node that has yet to join needs them too, or it would found a cluster of its own.
+        # The founders find each other by `peers` until the members change. Without seeds, a node that has yet to join
+        # would found a cluster of its own.
         needs_seeds = members != founders or name not in founders
         if needs_seeds and (others := [each for each in members if each != name]):
             values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
         values["cluster_secret_file"] = str(self.secret_file)
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
-        if processes > 1:  # an earlier release does not know the setting
+        if processes > 1:
             values["processes"] = str(processes)
         if "stream" in ports.optional:
             values["stream_advertised_host"] = "localhost"  # not ::1, which some clients cannot dial
@@ -212,7 +225,7 @@ class DevDirectory:
         files = {
             "certificate_file": str(certificate),
             "key_file": str(key),
-            "authority_file": str(link_ca(ca.file)),  # earlier releases know only this name of ca_file
+            "ca_file": str(link_ca(ca.file)),
         }
         return {f"{use}_{key}": value for use in ("tls", "cluster") for key, value in files.items()}
 

@@ -12,10 +12,11 @@ from node.backup.parts import PartReader
 from node.backup.selection import Selection
 from node.backup.stored_queue import StoredQueue, find_queue
 from node.cli.backup_keys import read_identities
-from node.cli.backups import choose_manifest, explain_unreadable, format_size, open_target_with_notes
+from node.cli.backups import choose_manifest, explain_unreadable, open_target_with_notes
 from node.cli.dumps.writer import DumpWriter
 from node.cli.output import print_note, printable
 from node.cli.progress_line import ProgressLine
+from node.units import format_size
 
 
 def dump_from_backup(options: argparse.Namespace, query: Mapping[str, Any], *, adds_delayed: bool) -> None:

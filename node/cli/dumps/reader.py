@@ -24,7 +24,8 @@ CHARACTERS_PER_BYTE_MAX: Final = 6
 r"""JSON writes a control character as `\u0001`."""
 
 _BYTE_ORDER_MARK: Final = "\ufeff"
-_UNDECODED_BYTE: Final = re.compile("[\udc80-\udcff]")
+_UNDECODED_BYTE: Final = re.compile("[\0\udc80-\udcff]")
+"""UTF-16 without a mark shows by its zero bytes alone."""
 
 
 class BadLine(RequestError):

@@ -147,11 +147,7 @@ class Broker:
                 for row in self.rows("queues")
                 if get_dotted_field(row, f"arguments.{PURPOSE_ARGUMENT}") != LOCK_PURPOSE
             ]
-        rows = []
-        for row in self.rows("queues", settings="true"):
-            with suppress(NotFound):  # an earlier release lists no settings
-                rows.append(row if "settings" in row else self.api.get("queues", row["vhost"], row["name"]))
-        return rows
+        return self.rows("queues", settings="true")
 
     def connection_names(self) -> set[object]:
         return {get_dotted_field(row, _CONNECTION_NAME_FIELD) for row in self.rows("connections")}

@@ -3,6 +3,7 @@
 import base64
 import configparser
 import json
+import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,6 +13,7 @@ from node.cli.api_client import fill_path
 from node.cli.http_client import Target
 from node.cli.output import get_dotted_field, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
+from node.config.textfile import read_text
 from node.system.local_secret import USER
 
 SHORT_OPTIONS = {
@@ -106,7 +108,8 @@ def _config_file_options(options: dict[str, str]) -> dict[str, str]:
     parser, section = configparser.ConfigParser(interpolation=None), options.get("node", "default")
     file = Path(options.get("config") or Path.home() / ".rabbitmqadmin.conf")
     try:
-        parser.read(file)
+        if os.access(file, os.R_OK) and not file.is_dir():
+            parser.read_string(read_text(file), str(file))
         given = dict(parser.items(section)) if parser.has_section(section) or "config" in options else {}
     except configparser.Error as error:
         raise Failure(f"{file}: {error}") from None

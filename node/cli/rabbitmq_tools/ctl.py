@@ -5,13 +5,13 @@ import contextlib
 import hashlib
 import os
 import signal
-import sys
 import time
 from collections.abc import Set
 from pathlib import Path
 
 from node.cli.http_client import Request, Target, Unavailable, send_request
 from node.cli.output import print_line, without_passwords
+from node.cli.passwords import read_piped_password
 from node.cli.rabbitmq_tools.api import (
     EXIT_BAD_DATA,
     EXIT_UNAVAILABLE,
@@ -129,7 +129,9 @@ def _bind_positionals(usage: str, words: list[str]) -> dict[str, str]:
     if names[-1:] == ["tags..."] and words:
         words = [words[0], ", ".join(words[1:])]
     elif (
-        names[-1:] == ["password"] and len(words) == len(names) - 1 and (line := sys.stdin.readline().strip())
+        names[-1:] == ["password"]
+        and len(words) == len(names) - 1
+        and (line := read_piped_password().strip())
     ):
         words = [*words, line]
     elif names == ["file"] and not words:

@@ -9,7 +9,7 @@ The backlog of a shared subscription ends with the sessions of all its members, 
 
 from collections import deque
 from collections.abc import Generator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cluster.replication.group import Group
 from node.broker.metadata.audit.commands import Actor, Detail
@@ -28,8 +28,6 @@ from node.protocols.mqtt.session.service import MqttService
 from node.session.control_loop import Service
 from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
-
-T = TypeVar("T")
 
 MARGIN_BYTES_MIN: Final = 8 << 20
 MARGIN_BYTES_MAX: Final = 256 << 20
@@ -210,7 +208,7 @@ class SessionEviction(Service):
         if not has_members() and not self._service.context.moves.is_moving(queue.uid):
             yield from task.ask(shard, mqtt_commands.evict, 0, queue.uid)
 
-    def _in_portions(self, task: Task, steps: Generator[int, None, T]) -> Generator[None, Any, T]:
+    def _in_portions[T](self, task: Task, steps: Generator[int, None, T]) -> Generator[None, Any, T]:
         """Do work that yields the cost of each step: a portion in each tick, and none while a shard is half changed."""
         while True:
             is_mid_apply = any(self._groups[shard].is_mid_apply for shard in self._shards)

@@ -34,9 +34,7 @@ def will_jobs(service: MqttService) -> JobKind:
     """A shard has one job at a time, because the retained store knows only the last number of its wills."""
 
     def send(job: Job, _key: None) -> Script:
-        # A group of an earlier release cannot let the others pass a will, so none waits there.
-        can_pause = service.node.has_version(job.group, Capability.PAUSED_WILLS)
-        admit = partial(job.admit, urgency=Urgency.AWAITED if can_pause else Urgency.ALWAYS)
+        admit = partial(job.admit, urgency=Urgency.AWAITED)
         return wills.send_wills(job, service, job.group, job.machine.state_of(MqttState).wills, admit)
 
     return JobKind(

@@ -41,7 +41,6 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.copy_commands import drop_copy
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
-from node.broker.version import Capability
 from node.limits import REQUEST_TIMEOUT_MS
 from node.session.frontend import Frontend
 from node.session.interfaces import QueueMoved
@@ -87,11 +86,10 @@ class MoveCoordinator:
         self.moved = self.aborted = 0
 
     def begin(self, uid: int, *, source: int, target: int, reason: MoveReason = MoveReason.LOAD) -> None:
-        """Plan a move. Nothing happens during an upgrade from release 1.0."""
-        if self._directory.handles[METADATA_GROUP].version >= Capability.PLANNED_MOVES:
-            self._directory[METADATA_GROUP].submit(
-                changes.plan_move(0, uid, source=source, target=target, reason=reason)
-            )
+        """Plan a move."""
+        self._directory[METADATA_GROUP].submit(
+            changes.plan_move(0, uid, source=source, target=target, reason=reason)
+        )
 
     def step(self) -> None:
         """Advance the active and the unsettled moves. Call this in every turn while there are any."""

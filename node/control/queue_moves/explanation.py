@@ -13,7 +13,6 @@ from cluster.membership.usage import Usage
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health
 from cluster.roster import Roster, State
-from node.broker.version import Capability
 from node.control.queue_moves.disk_balance import Obstacle
 
 DISABLED_TEXT = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
@@ -22,7 +21,7 @@ FULLY_REPLICATED_TEXT = "Every node stores every queue, so no move can free disk
 DISKS_EVEN_TEXT = "The disks are evenly used."
 ALL_FULL_TEXT = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
 COLOCATING_TEXT = (
-    "The queues of a colocation group are apart. They move together once all nodes are up and run this release. "
+    "The queues of a colocation group are apart. They move together once all nodes are up. "
     "After a move that was cancelled or given up, that can take ten minutes."
 )
 EXPLAINED_SHARDS_MAX = 3
@@ -69,8 +68,6 @@ def blocker(host: Host) -> str:
     for gid, handle in host.handles.items():
         if not handle.leader:
             return "Queues move once every shard has a leader."
-        if handle.version < Capability.PLANNED_MOVES:
-            return "Queues move once all nodes run this release. Finish the upgrade."
         if gid and handle.configuration.voters != roster.placements[gid].voters:
             return "Queues move once the replicas of the shards are in place."
     return ""

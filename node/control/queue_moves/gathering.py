@@ -18,7 +18,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import COLOCATED_MOVES_MAX, MOVE_PLANS_MAX, ColocationKey, MoveReason
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.control.queue_moves import explanation
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import is_as_safe
@@ -64,7 +63,7 @@ class Colocator:
         """Call this about once a second."""
         split, handle = self._colocation.split, self._host.handles[METADATA_GROUP]
         self._reported_splits = {key: each for key, each in self._reported_splits.items() if key in split}
-        if not split or not handle.leader or handle.version < Capability.PLANNED_MOVES:
+        if not split or not handle.leader:
             return
         self._host.idle_mode.note_activity()
         self._passes += 1

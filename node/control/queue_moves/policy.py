@@ -10,7 +10,6 @@ from collections import deque
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import filterfalse, islice
-from typing import TypeVar
 
 from cluster.backoff import Backoff
 from cluster.membership.disk_shares import DiskShares
@@ -58,8 +57,6 @@ CANCEL_BACKOFF_MS = 60_000
 """So much longer it is after the move of a backlog was cancelled."""
 ABORTS_MAX = 3
 """After so many in a row, a queue is no longer moved for its clients or its load."""
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -348,7 +345,7 @@ class MovePolicy:
         examined = self._next_to_examine(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
         return (uid for uid in examined if self._is_movable(machine, uid, SHORT_QUEUE_BYTES_MAX))
 
-    def _next_to_examine(self, queues: Collection[T], count_max: int) -> Iterator[T]:
+    def _next_to_examine[T](self, queues: Collection[T], count_max: int) -> Iterator[T]:
         """Those whose turn it is in this pass."""
         start = self._passes * count_max % len(queues) if len(queues) > count_max else 0
         return islice(queues, start, start + count_max)

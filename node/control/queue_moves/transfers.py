@@ -21,7 +21,6 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.footprint import Footprint
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
-from node.broker.version import Capability
 from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.memory_reports import MemoryReports
@@ -70,7 +69,6 @@ class Activity(StrEnum):
     COPYING = "copying"
     THROTTLING = "throttling"  # it copies, and slows the publishers of the queue
     SWITCHING = "switching"
-    AWAITS_UPGRADE = "awaits_upgrade"
     AWAITS_ROOM = "awaits_room"  # a node of the target is low on disk
     AWAITS_MEMORY = "awaits_memory"  # on a node of the target, or on this one
     AWAITS_NODES = "awaits_nodes"  # a cutover needs every member
@@ -224,12 +222,9 @@ class Transfer:
         self._job.requests.run(self._give_up, f"{self._node_name(node)} stayed low on memory")
 
     def run(self) -> Script:
-        job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
-        while not all(
-            node.has_group(gid) and node.has_version(gid, Capability.PLANNED_MOVES)
-            for gid in (plan.source, plan.target)
-        ):
-            yield from self._wait(Activity.AWAITS_UPGRADE)
+        job, uid, plan = self._job, self._uid, self.plan
+        while not job.requests.node.has_group(plan.target):
+            yield from self._wait(Activity.AWAITS_NODES)
         self.activity = Activity.COPYING
         imported = yield from self.sender.begin()
         try:

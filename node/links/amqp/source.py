@@ -294,7 +294,7 @@ class AmqpSource(AmqpClient):
         self._poller = None  # otherwise both would keep each other in memory
 
     def suspend(self) -> None:
-        """The consumer of a queue stays until its successor ends it: in 1.0 an auto-delete queue would go with it."""
+        """The consumer of a queue stays until its successor ends it: at a Warren 1.0, an auto-delete queue would go."""
         self._is_suspended = True
         if self._cursor is not None:
             self.close()

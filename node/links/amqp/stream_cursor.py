@@ -5,11 +5,11 @@ them, and its destination must not drop them as duplicates. So a Warren tells in
 offset: that is part of the message's sequence, and must match the checkpointer. At any broker, the link also resumes
 one message early, and compares its checksum.
 
-Until both clusters have `INCARNATIONS`, a message's sequence is the checkpointer's alone, and the upgrade must
-not rename what may have been sent. So the messages in the incarnation of the checkpoint keep their names, and those of
-a later one get new names. A few of them may then arrive twice. That cannot be avoided: if a link of 0.5.0 dies beyond
-its checkpoint, a source that has restarted looks the same as one that has gone back. The first case needs the old names
-and the second new ones, and a repeat is better than a loss.
+A source before release 1.0 tells no incarnations, and a checkpoint of that age has none. A message's sequence is then
+the checkpointer's alone, and an upgrade must not rename what may have been sent. So the messages in the incarnation of
+the checkpoint keep their names, and those of a later one get new names. A few of them may then arrive twice. That
+cannot be avoided: if such a link dies beyond its checkpoint, a source that has restarted looks the same as one that has
+gone back. The first case needs the old names and the second new ones, and a repeat is better than a loss.
 """
 
 import zlib
@@ -46,7 +46,7 @@ class StreamCursor:
 
     Attributes:
         is_pinned: the source cancels the consumer before the stream begins another incarnation.
-        awaits_upgrade: the source knows incarnations, but one of the two clusters cannot use them yet.
+        awaits_upgrade: the source's node knows incarnations, but its cluster cannot use them yet.
     """
 
     def __init__(self, client: AmqpClient, checkpointer: Checkpointer, queue: str, arguments: Table) -> None:
@@ -123,10 +123,8 @@ class StreamCursor:
     def on_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
         """They come before the consumer's first delivery. None: the stream's group has none yet."""
         self.is_pinned = True
-        # A shard of the link's own cluster may be upgraded before the metadata, but only when all nodes are.
-        is_upgraded = self._checkpointer.is_upgraded or self._client.uri.is_local
-        self.awaits_upgrade = incarnations is None or not is_upgraded
-        self._incarnations = None if self.awaits_upgrade else incarnations
+        self.awaits_upgrade = incarnations is None
+        self._incarnations = incarnations
         place = self._resume_point
         found = self._incarnation_at(place.offset - 1)
         # 0 is also what the stream has forgotten, so then the checksum decides. Behind a gap, all messages are new.

@@ -27,7 +27,6 @@ class Bridge:
     Args:
         checkpoint: that of its last `Status`, under whichever owner and settings.
         find_successor: gives the options of the bridge that has its remote session, now that it is deleted, if any.
-        is_upgraded: whether each possible owner knows `Checkpoint.in_step_at` and overlaps.py.
     """
 
     def __init__(
@@ -36,9 +35,7 @@ class Bridge:
         settings: BridgeSettings,
         checkpoint: str,
         find_successor: Callable[[], SessionOptions | None] = lambda: None,
-        is_upgraded: Callable[[], bool] = lambda: True,
     ) -> None:
-        self._is_upgraded = is_upgraded
         self._find_successor = find_successor
         self._context = context
         self._settings = settings
@@ -50,7 +47,7 @@ class Bridge:
             if checkpoint
             else [Checkpoint(), Checkpoint()]
         )
-        session = partial(Session, context, on_read=self._advance, is_upgraded=is_upgraded)
+        session = partial(Session, context, on_read=self._advance)
         self._local = local = session(settings.local, checkpoints[0], notices)
         self._remote = remote = session(settings.remote, checkpoints[1], notices)
         local.pair(remote)
@@ -129,7 +126,6 @@ class Bridge:
 
     def status(self) -> Status:
         links, sessions = [link.status() for link in self._links], self._sessions
-        checkpoints = [each.checkpoint[: None if self._is_upgraded() else 2] for each in sessions]
         return replace(
             self._status,
             forwarded=sum([each.forwarded for each in links])
@@ -139,7 +135,7 @@ class Bridge:
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreachable_for_ms, *[each.stalled_ms for each in links]),
             is_connected=any(each.is_connected for each in links),
-            checkpoint=json.dumps(checkpoints, ensure_ascii=False),
+            checkpoint=json.dumps([each.checkpoint for each in sessions], ensure_ascii=False),
         )
 
     def _advance(self) -> None:

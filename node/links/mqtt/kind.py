@@ -8,7 +8,6 @@ from typing import Any
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.topics.subscriptions import session_queue_name
-from node.broker.version import Capability
 from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.session import SessionOptions
 from node.links.mqtt.settings import TOPICS_MAX, BridgeSettings, parse_bridge
@@ -39,7 +38,6 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
             settings,
             start.progress.checkpoint,
             partial(_find_configured_session, metadata, remote),
-            lambda: metadata.version >= Capability.BRIDGE_OVERLAPS,
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
         buffers=tuple(

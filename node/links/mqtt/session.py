@@ -79,10 +79,9 @@ class Session:
         notices: Notices,
         *,
         on_read: Callable[[], None],
-        is_upgraded: Callable[[], bool],
     ) -> None:
         self.source = MqttSource(context.budget, notices)
-        self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices, is_upgraded)
+        self.subscriptions = Subscriptions(options.filters, checkpoint.filters, notices)
         self.on_read = on_read
         self.error = ""
         self.is_lost = False

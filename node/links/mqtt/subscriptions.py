@@ -3,7 +3,7 @@
 Each filter has a packet of its own, because brokers limit the filters of a packet without saying so.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import combinations, cycle
 from typing import Final
 
@@ -66,16 +66,9 @@ class Subscriptions:
     Args:
         wanted: the QoS of each filter.
         former: all others that the session may have. MQTT cannot list them.
-        is_upgraded: whether each possible owner knows overlaps.py. Release 1.0 takes an identifier for a fault.
     """
 
-    def __init__(
-        self,
-        wanted: Mapping[str, int],
-        former: Iterable[str],
-        notices: Notices,
-        is_upgraded: Callable[[], bool],
-    ) -> None:
+    def __init__(self, wanted: Mapping[str, int], former: Iterable[str], notices: Notices) -> None:
         self.precedence = FilterPrecedence(wanted)
         self._wanted = self._planned = wanted
         self._covering_filters = covering_filters(wanted)
@@ -85,7 +78,6 @@ class Subscriptions:
         self._guesser = FilterGuesser()
         self._guessed_filters: list[str] = []  # to be removed
         self._notices = notices
-        self._is_upgraded = is_upgraded
         self._has_identifiers = False  # the broker
         self._granted_filters: dict[str, int] = {}  # with their identifiers
         self._refusals: dict[str, str] = {}
@@ -201,7 +193,7 @@ class Subscriptions:
                 client.write(packets.unsubscribe(client.version, self._request(each, 0), each))
 
     def _plan(self) -> Mapping[str, int]:
-        if self._has_identifiers or not self._is_upgraded():
+        if self._has_identifiers:
             return self._wanted
         planned: dict[str, int] = {}
         for cover, members in self._covering_filters.items():
@@ -221,11 +213,7 @@ class Subscriptions:
                 )
 
     def _subscription_id(self, topic_filter: str, present: Iterable[str]) -> int:
-        return (
-            self.precedence.identify(topic_filter, present)
-            if self._has_identifiers and self._is_upgraded()
-            else 0
-        )
+        return self.precedence.identify(topic_filter, present) if self._has_identifiers else 0
 
     def _subscribe(
         self, client: MqttClient, topic_filter: str, identifier: int, *, wants_retained: bool = False

@@ -1,11 +1,14 @@
 """Renders alarms for a reader, without what they say about virtual hosts that the reader may not enter."""
 
 from collections.abc import Collection, Sequence
-from typing import Any
+from typing import Any, Final
 
-from node.management.alarms import legacy
 from node.management.finding import Subject, Text
 from node.management.queries import read_row
+
+_NO_VHOST: Final = ""
+"""Nobody may enter it."""
+_HIDDEN_TEXT: Final = "(only administrators may read this)"
 
 
 def with_visible_alarms(row: dict[str, Any], vhosts: Collection[str] | None) -> dict[str, Any]:
@@ -19,8 +22,8 @@ def with_visible_alarms(row: dict[str, Any], vhosts: Collection[str] | None) -> 
 
 
 def read_text(full: str, subjects: Sequence[Sequence[Any]] | None) -> Text:
-    """A text that may have come as JSON. One from an older release lacks its `subjects`."""
+    """A text that may have come as JSON. A note that release 1.1 has stored lacks `subjects`, so all is private."""
     if subjects is None:
-        return legacy.parse_text(full)
+        return Text(full, (Subject("text", _NO_VHOST, "", 0, len(full), _HIDDEN_TEXT),)) if full else Text()
     rows = [read_row(Subject, each) for each in subjects]
     return Text(full, tuple([each._replace(start=int(each.start), end=int(each.end)) for each in rows]))

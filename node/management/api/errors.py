@@ -4,12 +4,9 @@ RabbitMQ's tools expect 400, 401 and 404. Some crash on 403, so it is never used
 """
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from node.auth.http_login import PASSWORDS_OFF_TEXT
 from node.session.interfaces import NOT_LOOPBACK, NOT_PRIVATE
-
-T = TypeVar("T")
 
 REASON_SIZE_MAX = 2000
 """Characters of a reason. It may quote a value of the request, which can have megabytes."""

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from node.auth.remote.backend import Unavailable
 from node.auth.remote.server import decided
@@ -40,8 +40,6 @@ from node.session.access.access_control import DetachedPrincipal, access_error, 
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity
 
-M = TypeVar("M", bound=Model)
-T = TypeVar("T")
 NO_JSON = object()
 CONDITION_HEADERS = ("If-Match", "If-None-Match")
 CLIENT_TIMEOUT_S = 1.5 * REQUEST_TIMEOUT_MS / 1000
@@ -209,7 +207,7 @@ class ApiRequest:
         """That of the path, or all that the caller can access if it names none. It raises as `vhost`."""
         return [self.vhost] if "vhost" in self.path else self.accessible_vhosts()
 
-    async def decided(self, check: Callable[[], T]) -> T:
+    async def decided[T](self, check: Callable[[], T]) -> T:
         """The result of a check of the caller's permissions. It waits if a server decides them.
 
         Raises 503 if the server does not answer: a refusal, or a list without what is undecided, would be untrue.
@@ -236,7 +234,7 @@ class ApiRequest:
         if error := await self.decided(check):
             raise error
 
-    def body(self, model: type[M]) -> M:
+    def body[M: Model](self, model: type[M]) -> M:
         """Validate the body, whatever its Content-Type. No body counts as an empty object. Raises 400."""
         value = self.content
         if isinstance(value, str) and value:
@@ -250,7 +248,7 @@ class ApiRequest:
             raise errors.bad_request("not_json")
         return model.parse(value)
 
-    def params(self, model: type[M]) -> M:
+    def params[M: Model](self, model: type[M]) -> M:
         """Validate the query string. Raises 400."""
         return model.parse(dict(self.query))
 

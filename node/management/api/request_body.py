@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from aiohttp import StreamReader, web
 
-from node.config.textfile import TextError, decode
 from node.errors import ResourceError, drop_traceback
 from node.management.api import errors
 from node.management.api.parsing.json_reader import (
@@ -22,7 +21,7 @@ from node.management.api.parsing.json_reader import (
 from node.management.api.parsing.models import ExactModel, Model
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.definitions.files import record_repeated_keys
+from node.management.definitions.files import describe_parse_error, record_repeated_keys
 from node.session.flow_control.budget import NO_TENANT, Budget, FairQueue, Tenant
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 
@@ -151,7 +150,8 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         raise errors.bad_request(str(error)) from None
     except ValueError as error:
         if resource.is_bulk:
-            raise errors.bad_request(NOT_JSON_REASON, {"file": _parse_error_text(raw, error)}) from None
+            cause = describe_parse_error(error, "the file")
+            raise errors.bad_request(NOT_JSON_REASON, {"file": cause}) from None
         return NO_JSON
     except TooManyValues as error:
         raise errors.ApiError(413, "bad_request", f"{error}{advice}") from None
@@ -159,16 +159,6 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         raise errors.bad_request(f"the field {repeated[0]!r} is given twice")
     record_repeated_keys(content, repeated)
     return content
-
-
-def _parse_error_text(raw: bytearray, error: ValueError) -> str:
-    """Why a file is not JSON. The parser itself handles byte order marks, UTF-16 and UTF-32."""
-    if isinstance(error, UnicodeDecodeError):
-        try:
-            decode(raw, "the file")
-        except TextError as cause:
-            return str(cause)
-    return f"the file is not JSON: {error}"
 
 
 async def _read(http: web.Request, bytes_max: int, bodies: Bodies, user: Tenant | None) -> bytearray | None:

@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from node.broker.metadata.conditions import Subject
-from node.broker.version import Behaviour
 from node.management.api.parsing.models import INPUTS_BY_HANDLER, Inputs
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.responses.byte_stream import ByteStream
@@ -85,20 +84,15 @@ class Resource:
             depend on it, so a class that is renamed gives its old name here.
 
     `message_bytes` is about the most that a handler reads of messages. A request waits until there is room for that.
-
-    `required_versions` has, by method, what the cluster must have reached before the handler runs. A handler whose own
-    refusals come first, or whose input decides it, calls `ApiRequest.require`.
     """
 
     registered: ClassVar[list[Resource]] = []
-    required_versions: ClassVar[Mapping[str, Behaviour]] = {}
     message_bytes: ClassVar[int] = 0
     parts: ClassVar[tuple[str, ...]]
     read_tag: ClassVar[Tag] = Tag.MANAGEMENT
     write_tag: ClassVar[Tag] = Tag.MANAGEMENT
     is_long: ClassVar[bool]
     is_bulk: ClassVar[bool]
-    is_deprecated: ClassVar[bool]
     serves_retired: ClassVar[bool]
     operation: ClassVar[str]
 
@@ -110,7 +104,6 @@ class Resource:
         *,
         is_long: bool = False,
         is_bulk: bool = False,
-        is_deprecated: bool = False,
         serves_retired: bool = False,
         operation: str = "",
     ) -> None:
@@ -119,7 +112,6 @@ class Resource:
         cls.write_tag = write_tag or cls.write_tag
         cls.is_long = is_long
         cls.is_bulk = is_bulk
-        cls.is_deprecated = is_deprecated
         cls.serves_retired = serves_retired
         cls.operation = operation or cls.__name__
         # Literal segments match before parameters: `users/without-permissions` is not a user.

@@ -203,8 +203,6 @@ class Api:
             raise errors.ApiError(503, "left", HAS_LEFT_TEXT)
         try:
             await request.load_vhost_access()
-            if version := resource.required_versions.get(request.method):
-                await request.require(version)
             with suppress(QueueMovedError):
                 return await self._call_once(resource, request)
             return await self._call_once(resource, request)

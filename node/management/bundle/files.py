@@ -78,7 +78,7 @@ async def cluster_files(request: ApiRequest) -> Files:
 
 
 async def process_files(managed: ManagedNode, member: int) -> Files:
-    """All text is filtered here, so that of an older release is as safe as any."""
+    """All text is filtered here, whichever process has sent it."""
     ask, result = partial(_ask_in_own_turn, managed.queries), Files()
     if not (rows := await ask(member, NodeInfo())):
         return Files(missing=["everything, because it does not answer"])
@@ -89,8 +89,7 @@ async def process_files(managed: ManagedNode, member: int) -> Files:
         words = words.with_settings(internals[0]["settings"])
         result.files |= await _internal_files(internals[0], words)
     else:
-        why = "it has stopped answering" if internals is None else "it runs an older release"
-        result.missing.append(f"{_OWN_FILES}, because {why}")
+        result.missing.append(f"{_OWN_FILES}, because it has stopped answering")
     result.files["alarms.json"] = await words.value(rows[0].pop("alarms", []))
     result.files["process.json"] = await words.value(rows[0])
     if metrics:

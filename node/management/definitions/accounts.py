@@ -4,13 +4,10 @@ from collections.abc import Iterable, Iterator
 from typing import Any, ClassVar
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits, version_of_limits
-from node.broker.metadata.accounts.passwords import import_hash, required_version
-from node.broker.metadata.accounts.permissions import needs_new_syntax
-from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
+from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
+from node.broker.metadata.accounts.passwords import import_hash
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Permission, Scope, TopicPermission, VhostMetadata
-from node.broker.version import Behaviour, Capability
 from node.errors import PreconditionFailed
 from node.management.definitions.passwords import hash_fields, with_portable_hash
 from node.management.definitions.section import (
@@ -56,7 +53,7 @@ class VhostSection(Section):
         return vhost
 
     def without_defaults(self, before: Entity | None, entity: Entity) -> Entity:
-        """So `"tracing": false` needs no command that an older node does not know."""
+        """`existing` omits `"tracing": false`, so that is no change."""
         if entity.get("tracing") or "tracing" in (before or ()):
             return entity
         return {key: value for key, value in entity.items() if key != "tracing"}
@@ -79,9 +76,6 @@ class VhostSection(Section):
         if "tracing" in entity:
             commands.append(lambda request_id: changes.set_tracing(request_id, name, is_on=entity["tracing"]))
         return commands
-
-    def min_version(self, entity: Entity) -> Behaviour:
-        return Capability.TRACING if "tracing" in entity else Capability.DEFINITIONS
 
 
 class UserSection(Section):
@@ -133,10 +127,6 @@ class UserSection(Section):
             commands.append(lambda request_id: changes.set_limits(request_id, Scope.USER, name, limits))
         return commands
 
-    def min_version(self, entity: Entity) -> Behaviour:
-        of_hash = required_version(entity.get("hashing_algorithm", ""))
-        return max(of_hash, version_of_limits(entity.get("limits", {})))
-
 
 class PermissionSection(Section):
     name = "permissions"
@@ -154,11 +144,6 @@ class PermissionSection(Section):
     def commands(self, entity: Entity) -> list[Command]:
         values = [entity[key] for key in self.fields]
         return [lambda request_id: changes.set_permissions(request_id, *values)]
-
-    def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes do not understand all patterns."""
-        is_new = needs_new_syntax(entity["configure"], entity["write"], entity["read"])
-        return Capability.NEW_PATTERNS if is_new else Capability.DEFINITIONS
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
@@ -187,12 +172,6 @@ class TopicPermissionSection(PermissionSection):
             # A user without a topic permission may use all routing keys, so skipping one would fail open.
             raise InvalidDefinitions(f"{error.text.strip()} in {describe(entity)}") from None
         return [command]
-
-    def min_version(self, entity: Entity) -> Behaviour:
-        return max(
-            version_of_topic_pattern(entity[key], entity["user"], entity["vhost"])
-            for key in ("write", "read")
-        )
 
 
 def show_permission(row: PermissionRow) -> Entity:

@@ -8,7 +8,6 @@ import node
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import DELETE_PROTECTION_KEY, protection_parameter_name
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns
-from node.broker.version import Capability
 from node.management.consequences import Consequence, Effect
 from node.management.definitions.accounts import (
     PermissionSection,
@@ -254,9 +253,7 @@ async def keep_rules_of_source(
     if not isinstance(queues, list):
         return
     if definitions.get("product_name") != PRODUCT:
-        # A rolling upgrade must not stop an import that release 1.0 takes. A new cluster has its version in a moment.
-        is_upgrading = Capability.DEFINITIONS <= metadata.version < Capability.QUORUM_RULES
-        if not is_upgrading and (rules := quorum_compat_arguments(definitions.get("rabbitmq_version"))):
+        if rules := quorum_compat_arguments(definitions.get("rabbitmq_version")):
             queues[:] = await map_cooperatively(
                 partial(_with_quorum_arguments, metadata, vhost, rules), queues
             )

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
-from node.config.textfile import TextError, decode
+from node.config.textfile import TextError, describe_undecodable
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
 
@@ -26,15 +26,14 @@ OnRepeatedKey = Callable[[str], None] | None
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     """The definitions in a file. Raises TextError, whose text begins with `name`, if it holds none."""
-    text = decode(raw, name)
     too_deep = TextError(f"{name} is nested deeper than {JSON_DEPTH_MAX} levels")
-    if not text.strip():
+    if not raw.strip():
         raise TextError(f"{name} is empty")
     repeated: list[str] = []
     try:
-        definitions = json.loads(text, object_pairs_hook=partial(dict_from_pairs, repeated.append))
+        definitions = json.loads(raw, object_pairs_hook=partial(dict_from_pairs, repeated.append))
     except ValueError as error:
-        raise TextError(f"{name} is not JSON: {error}") from None
+        raise TextError(describe_parse_error(error, name)) from None
     except RecursionError:
         raise too_deep from None
     if not isinstance(definitions, dict):
@@ -43,6 +42,13 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
         raise too_deep
     record_repeated_keys(definitions, repeated)
     return definitions
+
+
+def describe_parse_error(error: ValueError, name: str) -> str:
+    """Why JSON's reader has refused the bytes of a file."""
+    if isinstance(error, UnicodeDecodeError):
+        return describe_undecodable(error, name)
+    return f"{name} is not JSON: {error}"
 
 
 def dict_from_pairs(on_repeated: OnRepeatedKey, pairs: list[tuple[str, Any]]) -> dict[str, Any]:

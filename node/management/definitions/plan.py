@@ -10,8 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from cluster.replication.version import FLOOR
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour, Capability
+from node.broker.version import Behaviour
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
 from node.management.definitions.files import REPEATED_KEYS_FIELD
@@ -90,7 +91,7 @@ class ImportPlan:
     async def version(self) -> Behaviour:
         """The version that all nodes must have reached before the plan is applied."""
         versions = await map_cooperatively(lambda step: step.section.min_version(step.entity), self.steps)
-        return max(versions, default=Capability.DEFINITIONS)
+        return max(versions, default=Behaviour(FLOOR))
 
     def show(self) -> Entity:
         """The plan in JSON. A long list is an iterator."""

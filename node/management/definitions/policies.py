@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits, version_of_limits
+from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import version_of_definition
 from node.broker.metadata.policies.parameter import CLUSTER_NAME, JsonText, ParameterKey
@@ -129,9 +129,7 @@ class ParameterSection(Section):
 
     def min_version(self, entity: Entity) -> Behaviour:
         if entity["component"] == OPERATOR_POLICY:
-            return version_of_definition(entity["value"]["definition"], is_operator=True)
-        if entity["component"] == LIMITS_COMPONENT:
-            return version_of_limits(entity["value"])
+            return version_of_definition(entity["value"]["definition"])
         return super().min_version(entity)
 
 

@@ -7,8 +7,9 @@ import json
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
+from cluster.replication.version import FLOOR
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour, Capability
+from node.broker.version import Behaviour
 from node.limits import NAME_BYTES_MAX
 from node.management.interfaces import Command
 from node.session.flow_control import charges
@@ -105,7 +106,7 @@ class Section:
 
     def min_version(self, entity: Entity) -> Behaviour:  # noqa: ARG002  # the same for most
         """The behaviour version that the cluster needs for these commands."""
-        return Capability.DEFINITIONS
+        return Behaviour(FLOOR)
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         return [EntityKey("vhosts", (entity["vhost"],))] if "vhost" in self.identity else []

@@ -11,7 +11,6 @@ from typing import Any
 
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.events import (
-    EXCHANGE_VERSIONS_MIN,
     NOT_A_DESTINATION_TEXT,
     TRACE_EXCHANGE,
     is_event_exchange,
@@ -28,14 +27,13 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRecord
 from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import (
-    BY_GROUP_ID,
     DORMANT_IN_OLD_QUEUES,
     OLD_QUEUE_VERSION,
     QUEUE_ARGUMENTS,
     implies_unlimited_returns,
     version_needed_for,
 )
-from node.broker.version import NEWEST, Behaviour, Capability
+from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
 from node.management.definitions.field_tables import exact_table, read_table, write_table
@@ -187,24 +185,8 @@ class QueueSection(Section):
         super().try_encoding(entity, commands[1:])
 
     def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes refuse streams, and two other values that RabbitMQ exports."""
-        arguments = entity["arguments"]
-        if not (arguments or ONLINE_ARGUMENTS_FIELD in entity):
-            return Capability.DEFINITIONS
         online = entity.get(ONLINE_ARGUMENTS_FIELD, {})
-        active = online if BEFORE_1_1_FIELD in entity else arguments | online
-        needs = [version_needed_for(online)]
-        if (version := version_needed_for(active)) > Capability.DORMANT_ARGUMENTS:
-            needs.append(version)
-        if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
-            needs.append(Capability.DORMANT_ARGUMENTS)
-        if arguments.get("x-order-by") == BY_GROUP_ID:
-            needs.append(Capability.GROUP_ID_KEYS)
-        if arguments.get(QUEUE_TYPE_KEY) == "stream":
-            needs.append(Capability.STREAMS)
-        if arguments.get(QUEUE_TYPE_KEY) == UNDEFINED_QUEUE_TYPE or arguments.get("x-queue-version") == 1:
-            needs.append(Capability.EXPORTED_VALUES)
-        return max(needs)
+        return version_needed_for(online if BEFORE_1_1_FIELD in entity else entity["arguments"] | online)
 
 
 class ExchangeSection(Section):
@@ -355,10 +337,6 @@ class BindingSection(Section):
         """Its ends exist, and `commands` has tried its key."""
         if entity["arguments"]:
             super().try_encoding(entity, commands)
-
-    def min_version(self, entity: Entity) -> Behaviour:
-        """Older nodes have only the standard exchanges."""
-        return EXCHANGE_VERSIONS_MIN.get(entity["source"], Capability.DEFINITIONS)
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"

@@ -11,8 +11,7 @@ from node.management.doctor.results import Evidence, Result
 class Needs(Flag):
     """Without it, an item is not fully checked."""
 
-    ANSWERS = auto()  # of all nodes, of any release
-    FACTS = auto()  # the `ProcessFacts` of all nodes
+    ANSWERS = auto()  # of all nodes
     MAJORITY = auto()  # or else the metadata may be out of date
     ALL_VHOSTS = auto()
     ADMINISTRATOR = auto()  # for anybody else, the check does not run
@@ -30,15 +29,15 @@ class Item(NamedTuple):
 
 OTHER_ALARMS: Final = "alarms"
 """The item that gets each alarm which no item names."""
-_CLIENTS: Final = Needs.FACTS | Needs.ALL_VHOSTS
+_CLIENTS: Final = Needs.ANSWERS | Needs.ALL_VHOSTS
 _QUEUES: Final = Needs.MAJORITY | Needs.ALL_VHOSTS
-_SETTINGS: Final = Needs.FACTS | Needs.ADMINISTRATOR
+_SETTINGS: Final = Needs.ANSWERS | Needs.ADMINISTRATOR
 
 CHECKLIST: Final = (
     Item("nodes", machines.check_nodes, Needs.MAJORITY, ("few_replicas", "placement", "no_seeds")),
     Item("zones", machines.check_zones, Needs.MAJORITY),
-    Item("disks", machines.check_disks, Needs.FACTS, ("slow_disk",), "whether a flush reaches stable storage"),
-    Item("sizing", machines.check_sizing, Needs.FACTS, ("disk", "memory", "out_of_memory", "descriptors"),
+    Item("disks", machines.check_disks, Needs.ANSWERS, ("slow_disk",), "whether a flush reaches stable storage"),
+    Item("sizing", machines.check_sizing, Needs.ANSWERS, ("disk", "memory", "out_of_memory", "descriptors"),
         "how large your backlog will get"),
     Item("clocks", None, Needs.ANSWERS, ("clock",), "whether NTP runs"),
     Item("confirms", applications.check_confirms, _CLIENTS, (), "whether clients have the addresses of all nodes"),

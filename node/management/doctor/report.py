@@ -36,7 +36,7 @@ async def examine(request: ApiRequest) -> dict[str, list[Any]]:
             reasons = ["only an administrator may check this"]
         elif item.check is not None:
             results = [*item.check(evidence), *results]
-        _add_to(report, item, results, list(dict.fromkeys(reasons)))
+        _add_to(report, item, results, reasons)
     return report
 
 
@@ -61,11 +61,7 @@ def _gaps(evidence: Evidence, vhosts: list[str] | None) -> list[tuple[Needs, str
     """What is missing, and why."""
     gaps = []
     if evidence.silent:
-        text = f"no answer from {list_some(evidence.silent)}"
-        gaps += [(Needs.ANSWERS, text), (Needs.FACTS, text)]
-    without_facts = evidence.rows.keys() - {each.name for each in evidence.processes}
-    if older := sorted(set(map(node_name_of, without_facts)).difference(evidence.silent)):
-        gaps.append((Needs.FACTS, f"an older release runs on {list_some(older)}"))
+        gaps.append((Needs.ANSWERS, f"no answer from {list_some(evidence.silent)}"))
     if not evidence.view.health.has_majority():
         gaps.append((Needs.MAJORITY, "this node reaches no majority, so what it knows may be out of date"))
     if vhosts is not None and len(vhosts) < len(evidence.view.metadata.vhosts.names()):

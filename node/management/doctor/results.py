@@ -27,7 +27,7 @@ class Evidence(NamedTuple):
 
     Args:
         processes: those that have answered.
-        rows: by process, its row of `/api/nodes`. Older releases have one too.
+        rows: by process, its row of `/api/nodes`.
         silent: the nodes of which a process has not answered.
         is_proxied: the request has come through a proxy on this node's machine.
         is_proxy_encrypted: a proxy says that it has taken the request with TLS.

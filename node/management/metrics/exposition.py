@@ -4,7 +4,7 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from functools import partial
 from itertools import accumulate
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
@@ -14,7 +14,6 @@ from prometheus_client.utils import floatToGoString
 from node.management.interfaces import HistogramMetric, Metric
 from node.system.cooperative import map_cooperatively, yield_if_due
 
-T = TypeVar("T")
 Parts = AsyncIterator["bytes | Parts"]
 """Pieces of text, and whole sections, each of which `flatten` reads to its end before it asks for more."""
 

@@ -5,7 +5,7 @@ Only the leader of its group exports what a queue holds. Each node exports the `
 
 from collections.abc import Callable, Collection, Iterable
 from operator import attrgetter, itemgetter
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.dedup_summary import DedupSummary
@@ -20,8 +20,6 @@ from node.management.stats.totals import queues_in
 from node.management.view.node import NodeView
 from node.session.monitoring.counters import Traffic
 from node.system.cooperative import map_cooperatively
-
-T = TypeVar("T")
 
 
 class Counts(NamedTuple):

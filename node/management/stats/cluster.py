@@ -96,6 +96,13 @@ class ClusterTraffic:
         return add([each for name in names for each in self._node_counters.get(("vhost", name), [])])
 
 
+async def split_omitted(reported: list[Any]) -> tuple[list[Row], tuple[int, int]]:
+    """The rows that the nodes have sent, and the sums of their counts of the others: matching, and not matching."""
+    omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported)
+    rows = await filter_cooperatively(lambda row: isinstance(row, dict), reported)
+    return rows, (sum([each[0] for each in omitted]), sum([each[1] for each in omitted]))
+
+
 class ClusterStats:
     """The queries whose rows must be combined. It has `local` answer them for this node."""
 
@@ -110,13 +117,11 @@ class ClusterStats:
     ) -> tuple[list[Row], tuple[int, int]]:
         """Each node's first connections by vhost and name, of `user` (None: all) and with `text` in their names.
 
-        Also returns how many others that user has, with and without the text. Older releases send all connections.
-        With `is_search` the text may also be in one of `CONNECTION_SEARCH_COLUMNS`, except on nodes of older releases.
+        Also returns how many others that user has, with and without the text.
+        With `is_search` the text may also be in one of `CONNECTION_SEARCH_COLUMNS`.
         """
         reported = await self.queries.ask_all(FirstConnections(count, text, user, is_search))
-        omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)
-        rows = await filter_cooperatively(lambda row: isinstance(row, dict), reported.rows)
-        return rows, (sum([each[0] for each in omitted]), sum([each[1] for each in omitted]))
+        return await split_omitted(reported.rows)
 
     async def close(self, connection: str, reason: str) -> bool:
         """Close a connection by name; False if no reachable node has it.
@@ -126,7 +131,7 @@ class ClusterStats:
         return bool((await self.queries.ask_all(CloseConnection(connection, reason))).rows)
 
     async def close_all(self, owner: str, reason: str) -> list[str]:
-        """Like `close` for all connections of `owner`, in one pass. Returns their names. Older releases close none."""
+        """Like `close` for all connections of `owner`, in one pass. Returns their names."""
         return (await self.queries.ask_all(CloseUserConnections(owner, reason))).rows
 
     async def traffic(self, queues: Sequence[int] | None = None) -> ClusterTraffic:
@@ -150,7 +155,7 @@ class ClusterStats:
         return await asyncio.shield(cached[1])
 
     async def samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> SeriesDeltas:
-        """How these series have changed in the whole cluster. Nodes of older releases have none."""
+        """How these series have changed in the whole cluster."""
         changes: SeriesDeltas = {}
         for is_replicated in (True, False):
             selected = [key for key in keys if key[0].startswith("replicated") == is_replicated]

@@ -36,9 +36,9 @@ CONNECTION_SEARCH_COLUMNS: Final = ("user_provided_name", "client_id", "protocol
 class Clients(Query, about="clients"):
     """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name.
 
-    With a `choice` of consumers, the first row has two counts; see `deliveries.select_consumers`. Older releases ignore
-    it. They also ignore `vhost`, `user`, the `fields` that suffice, and `head`: only so many rows by vhost and name,
-    after the number of the others.
+    With a `choice` of consumers, the first row has two counts; see `deliveries.select_consumers`. Without one,
+    `vhost` and `user` narrow the rows, `fields` are those that suffice, and `head` asks for only so many rows by vhost
+    and name, after the number of the others.
     """
 
     kind: RowKind
@@ -116,7 +116,7 @@ class LogLines(Query, about="log"):
 class NodeInfo(Query, about="node"):
     """One row, with the statistics of the process and its machine."""
 
-    has_subjects: bool = False  # of alarms; an older release would pass them on to any reader
+    has_subjects: bool = False  # of alarms; then the asker must pass the row through `with_visible_alarms`
 
 
 class OwnTotals(Query, about="totals"):
@@ -395,7 +395,7 @@ class LocalStats:
             yield from self._length_rate_rows(("exclusive vhost", vhost))
 
     def _length_rate_rows(self, key: Key) -> Iterator[Any]:
-        """Queue depth rates, shaped like counters so that older nodes accept and ignore them."""
+        """Queue depth rates, shaped like counters so that `ClusterTraffic` sums them alike."""
         rates = self.samples.rates(key)
         yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 

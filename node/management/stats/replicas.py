@@ -9,7 +9,6 @@ from typing import Any, Final, NamedTuple
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.levels import consumer_count_if_idle
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
 from node.management.stats.keys import read_fairness, read_hold_reason
@@ -25,7 +24,7 @@ class QueueStats(NamedTuple):
     """What only a replica knows of a queue.
 
     Args:
-        size_bytes: None: they are not known. Older releases do not tell its parts `ready_bytes` and `unacked_bytes`.
+        size_bytes: None: they are not known, nor are its parts `ready_bytes` and `unacked_bytes`.
         oldest_s: enqueue time of the oldest ready message, in Unix seconds.
         pause: who has paused the queue, and when.
         ready_rate, unacked_rate: how fast these numbers change.
@@ -133,7 +132,7 @@ def read_queue_stats(
 def _read_books(view: NodeView, machine: QueueMachine, uid: int) -> BooksSummary | None:
     """A shard learns of an imported queue only after the import is answered. Until then, nothing has come in."""
     books = machine.books(uid)
-    if books is None and machine.version >= Capability.BOOKS and not machine.has_queue(uid):
+    if books is None and not machine.has_queue(uid):
         return BooksSummary(since_ms=view.cluster_ms())
     return books
 
@@ -168,7 +167,7 @@ class ShardVhosts(ShardQuery, about="vhosts"):
 class ShardReaders(ShardQuery, about="readers"):
     """The `ReaderStats` of all named readers of a stream, or of one.
 
-    With `first`, only so many by name, and then the number of the others. Release 1.0 sends all.
+    With `first`, only so many by name, and then the number of the others.
     """
 
     uid: int

@@ -17,7 +17,7 @@ from node.system.cooperative import map_cooperatively
 
 
 class SoleClients(NamedTuple):
-    """Each is None if there is no such client, or if its node does not answer or runs an older release.
+    """Each is None if there is no such client, or if its node does not answer.
 
     Args:
         consumer: the node and the id of the exclusive or single active consumer.

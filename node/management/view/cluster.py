@@ -12,7 +12,6 @@ from cluster.recovery.survey import Loss
 from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group, Handle
 from cluster.roster import Member, Roster, State, node_name_of
-from cluster.types import METADATA_GROUP
 from node.management.interfaces import MemberStatus, ReplicaStatus, ShardStatus
 from node.management.processes import fold_members, fold_replicas
 from node.management.view.live import GroupState
@@ -32,18 +31,9 @@ class ClusterView:
     def roster(self) -> Roster:
         return self._host.roster
 
-    def can_change_roster(self) -> bool:
-        return self._membership.requests.is_enabled
-
     def own_state(self) -> State:
         member = self._membership.member
         return member.state if member is not None else State.LEAVING
-
-    def awaits_upgrade_to(self, version: int) -> bool:
-        """Whether the metadata lacks a behaviour version because a peer is down or older."""
-        return self._host.groups[METADATA_GROUP].machine.version < version and any(
-            not peer.up or peer.version < version for peer in self._host.peers.values()
-        )
 
     def members(self) -> list[MemberStatus]:
         placements, handles = self.roster.placements, self._host.handles.values()

@@ -114,12 +114,23 @@ class ClusterHealth:
             return None
         if not self._health.availability.has_majority:
             return f"has no majority: it does not reach {self.join_names(self.unreachable())}"
+        if self._is_held_below_floor():
+            return (
+                "waits for a leader of 1.2 to upgrade the data, which needs all nodes to be up with 1.2 or later: "
+                "start those that are down, or stop all nodes and start them with the new release"
+            )
         groups = ", ".join(map(str, sorted(self._health.leases.lapsed)))
         if not groups and self._health.availability.readiness is Readiness.NO_LEADER:
             return "has no lease on the metadata: it lags behind the others, or they lack a leader"
         if not groups:
             return "starting"
         return f"does not reach the leaders of groups {groups}, or is still catching up with them"
+
+    def _is_held_below_floor(self) -> bool:
+        metadata = self._host.groups[METADATA_GROUP]
+        leader = self._host.peers.get(metadata.leader)
+        is_current = metadata.applied_term == metadata.term
+        return leader is not None and is_current and metadata.version < metadata.floor == leader.version
 
     def refused_reason(self) -> str:
         """Why peers reject this node's links, if it has no majority."""

@@ -135,8 +135,5 @@ class NodeView:
     def is_idle(self, *, deeply: bool = False) -> bool:
         return self._core.host.idle_mode.is_deep if deeply else self._core.host.idle_mode.is_on
 
-    def is_auditing(self) -> bool:
-        return self._core.loops.auditor.is_recording
-
     def has_retired_clients(self) -> bool:
         return self._core.loops.retiring.is_quiet

@@ -61,7 +61,9 @@ def _read(option: str, name: str | None) -> bytes:
         raise DialError(f"cannot read the {option} on the link's node: {error.strerror}") from None
     except ValueError:
         pass
-    raise DialError(f"the {option} must be a file in PEM of at most {FILE_BYTES_MAX >> 20} MiB")
+    raise DialError(
+        f"the {option} must be a file in PEM of at most {FILE_BYTES_MAX >> 20} MiB, saved as UTF-8"
+    )
 
 
 @lru_cache(maxsize=16)

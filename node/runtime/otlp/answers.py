@@ -2,14 +2,11 @@
 
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import TypeVar
 
 from google.protobuf.duration_pb2 import Duration
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import DecodeError
 from google.protobuf.unknown_fields import UnknownFieldSet
-
-Value = TypeVar("Value", bytes, int)
 
 
 def rejected_count(answer: bytes) -> int:

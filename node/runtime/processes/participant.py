@@ -7,8 +7,6 @@ from dataclasses import dataclass
 
 from cluster.multiraft.host import Host
 from cluster.roster import State
-from cluster.types import METADATA_GROUP
-from node.broker.version import Capability
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
@@ -76,8 +74,7 @@ class SupervisedProcess:
     @property
     def _may_admit_siblings(self) -> bool:
         member = self.host.membership.member
-        has_version = self.host.groups[METADATA_GROUP].machine.version >= Capability.PROCESSES
-        return has_version and member is not None and member.state is State.ACTIVE
+        return member is not None and member.state is State.ACTIVE
 
     def _should_listen(self, *, is_ready: bool) -> bool:
         """While no process is ready, the first one treats clients as a node of one process does."""

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from node.config.settings import ConfigError
-from node.config.textfile import TextError, read_secret_file, read_text
+from node.config.textfile import EncodingError, TextError, read_secret_file, read_text
 from node.runtime.rabbitmq_compat import conf_keys
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, Include
 
@@ -108,9 +108,11 @@ class _ConfReader:
             yield from self.read(file, outer)
 
     def _with_value_from_file(self, file: Path, entry: ConfEntry) -> ConfEntry:
-        """For `$(<FILE)`. If that fails, the value stays as in 0.4.0: without its key, a password would be guest."""
+        """For `$(<FILE)`. If the file is missing, the value stays: without its key, a password would be guest."""
         try:
-            return entry._replace(value=read_secret_file(file).text)
+            return entry._replace(value=read_secret_file(file))
+        except EncodingError as error:
+            raise ConfigError(f"{entry.origin}: {error}") from None
         except TextError as error:
             self._notes.append(f"{entry.origin} is taken as it is written: {error}")
             return entry
@@ -134,7 +136,7 @@ def _entries_of(variables: Mapping[str, str], conf_key_of: Mapping[str, str]) ->
             if plain in variables:
                 raise ConfigError(f"{plain} and {name} are both set: remove one of them")
             try:
-                yield ConfEntry(conf_key_of[plain], read_secret_file(Path(value)).text, "", name)
+                yield ConfEntry(conf_key_of[plain], read_secret_file(Path(value)), "", name)
             except TextError as error:
                 raise ConfigError(f"{name}: {error}") from None
         else:

@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from cluster.backoff import Backoff
 from node.config.settings import Config
@@ -47,7 +46,6 @@ REPAIR_BACKOFF_MS_MAX = 4_000
 TRACKED_DAMAGES_MAX = 1_000
 """More are only counted, and the next pass begins as soon as these are repaired."""
 
-T = TypeVar("T")
 
 Repair = Callable[[Sequence[Damage]], Awaitable[str]]
 """Begins or goes on to repair these. Returns what that waits for, and what an operator can do."""
@@ -275,7 +273,7 @@ class Scrubber:
                 partial(write_file, self.environment.path / STATE_FILE, self._state.encode())
             )
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def _in_thread[T](self, work: Callable[[], T]) -> T:
         def run() -> T:
             if not self.environment.is_open:
                 raise StoreError(f"{self.environment.path} is closed")

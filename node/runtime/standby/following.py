@@ -13,7 +13,6 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
 from urllib.parse import quote
 
 from cluster.backup.stream import BackupFailed
@@ -35,8 +34,6 @@ logger = logging.getLogger(__name__)
 
 FUTILE_ATTEMPTS_MAX = 2
 """Then another URL has its turn. It is not one, because only the same node can continue a broken answer."""
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -154,7 +151,7 @@ class Following:
     async def close_copy(self) -> None:
         await self._in_thread(self._close)
 
-    async def with_copy(self, work: Callable[[DiskCopy], T]) -> T:
+    async def with_copy[T](self, work: Callable[[DiskCopy], T]) -> T:
         """Run something in the thread. Raises StoreError."""
         return await self._in_thread(lambda: work(self._opened()))
 
@@ -275,7 +272,7 @@ class Following:
             self._counts.errors += 1
             self._counts.error = f"the primary has not taken the report of the instant: {error}"
 
-    async def _in_thread(self, work: Callable[..., T], *args: object) -> T:
+    async def _in_thread[T](self, work: Callable[..., T], *args: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work, *args)
 
     # -- in the thread

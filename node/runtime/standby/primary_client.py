@@ -10,7 +10,7 @@ import os
 import ssl
 from base64 import b64encode
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 
@@ -29,7 +29,6 @@ BUFFER_BYTES = 1 << 20
 REASON_CHARACTERS_MAX = 400
 
 Json = dict[str, Any]
-T = TypeVar("T")
 
 
 class PrimaryError(Exception):
@@ -166,7 +165,7 @@ class PrimaryClient:
             read_bufsize=BUFFER_BYTES,
         )
 
-    async def _await_with_probes(self, url: str, work: Awaitable[T]) -> T:
+    async def _await_with_probes[T](self, url: str, work: Awaitable[T]) -> T:
         task = asyncio.ensure_future(work)
         try:
             while not (await asyncio.wait([task], timeout=PROBE_S))[0]:

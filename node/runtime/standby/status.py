@@ -127,7 +127,7 @@ class StandbyStatus(BootstrapStatus):
 
 
 def scrub_of(holder: CopyHolder) -> ScrubStatus | None:
-    """None: there is no whole copy, or its node runs an older release."""
+    """None: there is no whole copy."""
     fields = holder.state.scrub
     return read_row(ScrubStatus, fields) if fields else None
 

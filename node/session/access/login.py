@@ -16,7 +16,7 @@ from node.errors import AccessRefused, AmqpError, ResourceError
 from node.session.access import connection_limits, revocation
 from node.session.access.access_control import vhost_error
 from node.session.access.remote_checks import decided
-from node.session.access.token_scopes import Grant, Identity, TryLater, is_token
+from node.session.access.token_scopes import Grant, Identity, is_token
 from node.session.clients import client_events
 from node.session.clients.client import ClientSession
 from node.session.flow_control.charges import Charge
@@ -55,14 +55,7 @@ def _verify(script: Task, session: ClientSession, credentials: Login) -> Generat
     if not (session.context.options.takes_tokens and is_token(credentials.password)):
         _check_loopback(session)
     yield from _await_current_metadata(script, session)
-    known = session.node.metadata.accounts.user(credentials.user)
-    answer = yield from _ask_authenticator(script, session, credentials)
-    if isinstance(answer, str) and not isinstance(answer, TryLater):
-        yield from _await_latest_metadata(script, session)
-        if session.node.metadata.accounts.user(credentials.user) != known:
-            yield from _await_current_metadata(script, session)
-            answer = yield from _ask_authenticator(script, session, credentials)
-    return answer
+    return (yield from _ask_authenticator(script, session, credentials))
 
 
 def refuse(session: ClientSession, reason: str) -> LoginFailed:
@@ -75,10 +68,8 @@ def refuse(session: ClientSession, reason: str) -> LoginFailed:
 def admit(script: Task, session: ClientSession, vhost: str) -> Script:
     """Raise NotAllowed if the user may not enter the vhost, or a connection limit is reached."""
     yield from _await_current_metadata(script, session)
-    if (yield from _decide_vhost_access(script, session, vhost)) is not None:
-        yield from _await_latest_metadata(script, session)
-        if (error := (yield from _decide_vhost_access(script, session, vhost))) is not None:
-            raise error
+    if (error := (yield from _decide_vhost_access(script, session, vhost))) is not None:
+        raise error
     if connection_limits.is_counted(session, vhost):
         # No deadline: a client waits for its vhost as long as there is no majority.
         connection_limits.submit(session, script.request(METADATA_GROUP, has_deadline=False), vhost)
@@ -138,13 +129,6 @@ def _await_current_metadata(script: Task, session: ClientSession) -> Script:
     """Wait until the metadata of this node is current; see metadata_sync.py."""
     session.waiting_login = script
     yield from session.context.metadata_sync.await_current(script)
-    session.waiting_login = None
-
-
-def _await_latest_metadata(script: Task, session: ClientSession) -> Script:
-    """Before a refusal: the user, its password or its vhost may just have been set through another node."""
-    session.waiting_login = script
-    yield from session.context.metadata_sync.await_latest(script)
     session.waiting_login = None
 
 

@@ -1,14 +1,12 @@
 """Lets a script wait for the server that decides the permissions of its client (remote_grant.py)."""
 
 from collections.abc import Callable, Generator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.session.access.remote_grant import AccessQuestion, RemoteGrant
 from node.session.clients.client import ClientSession
 from node.session.interfaces import CheckAccess
 from node.session.pending_requests import SHELL_PSEUDO_GROUP, Task
-
-T = TypeVar("T")
 
 VALID_MS_MIN: Final = 1000
 """However old an answer is when it comes, it holds so long."""

@@ -7,7 +7,7 @@ runs it by `decided` (`node.session.access.remote_checks`), which asks the serve
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import ClassVar, Final, NamedTuple, TypeVar
+from typing import ClassVar, Final, NamedTuple
 
 from node.broker.metadata.accounts.permissions import (
     resource_access_error,
@@ -17,9 +17,6 @@ from node.broker.metadata.accounts.permissions import (
 from node.broker.topics.names import routing_key_of
 from node.errors import AccessRefused, AmqpError, NotAllowed
 from node.limits import NEVER_MS
-
-T = TypeVar("T")
-Error = TypeVar("Error", bound=AmqpError)
 
 KINDS: Final = ("vhost", "queue", "exchange", "topic")
 CACHED_ANSWERS_MAX: Final = 1024
@@ -75,7 +72,7 @@ class RemoteGrant:
 
     # Questions and answers
 
-    def attempt(self, check: Callable[[], T]) -> tuple[T, dict[AccessQuestion, bool]]:
+    def attempt[T](self, check: Callable[[], T]) -> tuple[T, dict[AccessQuestion, bool]]:
         """The result of a check, and the questions that it has missed, each with whether it was allowed before."""
         wanted = self._questions_to_ask = {}
         try:
@@ -83,7 +80,7 @@ class RemoteGrant:
         finally:
             self._questions_to_ask = None
 
-    def reconsider(self, check: Callable[[], T]) -> T:
+    def reconsider[T](self, check: Callable[[], T]) -> T:
         """Run the check of something that was allowed, and goes on. Only a refusal counts, also one of the vhost."""
         self._is_reconsidering = True
         try:
@@ -179,7 +176,7 @@ class RemoteGrant:
         """No pattern tells what the server will say, so any name is worth a try."""
         return ".*"
 
-    def _with_unanswered_suffix(self, question: AccessQuestion, error: Error) -> Error:
+    def _with_unanswered_suffix[Error: AmqpError](self, question: AccessQuestion, error: Error) -> Error:
         answers = self._vhost_answers if question.kind == "vhost" else self._answers
         return type(error)(error.text + UNANSWERED_SUFFIX) if answers.get(question, False) is None else error
 

@@ -28,7 +28,6 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
-from node.broker.version import Capability
 from node.errors import ContentTooLarge, PreconditionFailed
 from node.message.channel_events import Deliveries, Settle
 from node.session.channels.channel import ClientChannel
@@ -42,7 +41,6 @@ from node.session.channels.settle import (
 )
 from node.session.channels.transaction import Transaction
 from node.session.flow_control.charges import FANOUT
-from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.bundle import Bundle
 from node.session.publishing.fanout_window import PIECE_BYTES_MAX, await_room
@@ -167,7 +165,7 @@ def _settlements_by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> di
                 if (holder := channel.holders.get(consumer)) is not None:
                     required, parts, holders = groups.setdefault(holder.group, _Settlements({}, [], set()))
                     holders.add(consumer)
-                    parts += command(channel, event.outcome, consumer, ranges, event.due_ms)
+                    parts += command(event.outcome, consumer, ranges, event.due_ms)
                     if event.outcome in REQUEUE_DISPOSITIONS:
                         continue
                     if holder.uid in unique:
@@ -181,11 +179,8 @@ def _settlements_by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> di
 def _commit_in_rounds(
     replies: _Replies, transaction: Transaction, bundles: list[Bundle], settlements: dict[int, _Settlements]
 ) -> Script:
-    node = replies.session.node
     groups = {group for bundle in bundles for group in bundle.plan.groups}
-    pivot = next(
-        (each for each in settlements if each in groups and _can_commit_atomically(node, each, bundles)), None
-    )
+    pivot = next((each for each in settlements if each in groups), None)
     replies.is_last = False
     named: dict[int, _Settlements] = {}
     if len(groups.union(settlements)) > 1:
@@ -213,13 +208,6 @@ def _commit_in_rounds(
                         transaction, {holder for each in part.values() for holder in each.holders}
                     )
                 )
-
-
-def _can_commit_atomically(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
-    """Without `ATOMIC_COMMITS`, a group checks no conditions, so settlements must wait for what its queues say."""
-    return node.has_version(group, Capability.ATOMIC_COMMITS) or not any(
-        bundle.plan.may_refuse and group in bundle.plan.groups for bundle in bundles
-    )
 
 
 def _take_settlements(transaction: Transaction, holders: Container[int]) -> SettlesByHolder:
@@ -338,7 +326,7 @@ def submit_round(
                     session.context.consumers.submit_settlements(group)
                 # Single commands refuse nothing, not even by a policy that is newer than the routes.
                 id_flags = bundle.plan.id_flags
-                if bundle.plan.may_refuse and node.has_version(group, Capability.ROOM_FOR_COMMITS):
+                if bundle.plan.may_refuse:
                     id_flags, needs_room[group] = NO_REFUSAL_EXPECTED_BIT, None
                 request_id = replies.request(group, id_flags)
                 by_group.setdefault(group, []).extend(bundle.command(request_id, position))
@@ -349,11 +337,8 @@ def submit_round(
         by_group[group] = [*(checked if group in settlements else prepare(0, (), checked))]
     for group, (required, parts, _) in settlements.items():
         messages = by_group.get(group, [])
-        if node.has_version(group, Capability.ATOMIC_COMMITS):
-            dependent = (*messages, *(unless_refused(tuple(parts)) if messages else parts))
-            by_group[group] = [*prepare(replies.request(group), required.values(), dependent)]
-        elif parts:
-            by_group[group] = [*messages, *parts, *commands.sync_point(replies.request(group))]
+        dependent = (*messages, *(unless_refused(tuple(parts)) if messages else parts))
+        by_group[group] = [*prepare(replies.request(group), required.values(), dependent)]
     for group, parts in by_group.items():
         node.submit(group, tuple(parts))
     if by_group:

@@ -14,7 +14,6 @@ from node.broker.quantities import normalize_consumer_arguments
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
 from node.broker.queues.streams.commands import Whence, attach_reader
-from node.broker.version import Capability
 from node.errors import (
     AmqpError,
     AmqpNotImplemented,
@@ -58,8 +57,6 @@ from node.session.topology.lookup import (
     finish_auto_delete,
     rejection_error,
 )
-
-NEEDS_UPGRADE = "a link can use this cluster once all of its nodes run the newest release"
 
 FetchedMessage = tuple[int, GetResult, bytes, int]
 """The id of the getter that holds a message, the message, bytes with its record, and the offset of that."""
@@ -148,8 +145,8 @@ def _start_consumer(
         value = yield from _attach_after_predecessor(
             channel, consumer, name, partial(command, is_pinned=options.is_pinned)
         )
-        if isinstance(consumer, StreamReader) and options.is_pinned:
-            consumer.pin(value)
+        if isinstance(consumer, StreamReader) and isinstance(value, bytes):
+            consumer.incarnations = value
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:
@@ -284,7 +281,7 @@ def _attach_after_predecessor(
     with successions.register_newcomer(consumer.id) as newcomer:
         while True:
             group = consumer.group
-            in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
+            in_turn = not channel.is_silenced and successions.must_wait(newcomer)
             channel.join(group)
             request_id = channel.request(group)
             parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
@@ -305,8 +302,6 @@ def _attach_link(
 ) -> Generator[None, Any, object]:
     """It need not wait for a predecessor: it ends that, and inherits its messages. Returns the group's reply."""
     node, group = channel.session.node, consumer.group
-    if not node.has_version(group, Capability.LINKS):
-        raise PreconditionFailed(NEEDS_UPGRADE)
     guard, key = channel.session.context.memory, (consumer.uid, link)
     guard.replace(charges.LINK_CONSUMER, key)
     if refusal := (yield from guard.admit(channel, charges.LINK_CONSUMER)):

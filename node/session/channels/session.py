@@ -7,7 +7,7 @@ the groups to release what the client held.
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.accounts.limits import CHANNELS, is_reached, too_many_channels
@@ -29,9 +29,6 @@ from node.session.flow_control import charges
 from node.session.flow_control.accounting import RUN_BYTES
 from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import Script, Task
-
-Channel = TypeVar("Channel", bound=ClientChannel)
-EventT = TypeVar("EventT")
 
 
 class SessionWithChannels[Channel: ClientChannel, EventT](ClientSession):

@@ -3,7 +3,6 @@
 from typing import Final, Protocol
 
 from node.broker.queues import commands
-from node.broker.version import Capability
 from node.message.channel_events import Deliveries, Disposition
 from node.session.channels.holder import Holder
 from node.session.clients.client import ClientSession
@@ -60,12 +59,12 @@ def submit(channel: Settler, deliveries: Deliveries, outcome: Disposition, due_m
     """Submit a settlement at once, and free its credit. Call `resume_deliveries` next."""
     for consumer, ranges in by_consumer(deliveries).items():
         if (holder := channel.holders.get(consumer)) is not None:
-            channel.session.node.submit(holder.group, command(channel, outcome, consumer, ranges, due_ms))
+            channel.session.node.submit(holder.group, command(outcome, consumer, ranges, due_ms))
     release_credit(channel, deliveries, outcome)
 
 
 def command(
-    channel: Settler, outcome: Disposition, consumer: int, ranges: list[tuple[int, int]], due_ms: int
+    outcome: Disposition, consumer: int, ranges: list[tuple[int, int]], due_ms: int
 ) -> commands.Parts:
     if outcome is Disposition.ACK:
         return commands.settle(consumer, ranges)
@@ -75,12 +74,7 @@ def command(
         return commands.nack(consumer, ranges)
     if outcome is Disposition.UNSENT:
         return commands.requeue_unsent(consumer, ranges)
-    if due_ms and not channel.session.node.has_version(
-        channel.holders[consumer].group, Capability.TIMED_REQUEUES
-    ):
-        due_ms = 0  # as in release 1.0: a settlement cannot be refused
-    elif due_ms > DELIVER_AT_MS_MAX:
-        due_ms = DELIVER_AT_MS_MAX
+    due_ms = min(due_ms, DELIVER_AT_MS_MAX)
     return commands.requeue(consumer, ranges, failed=outcome is Disposition.REQUEUE, due_ms=due_ms)
 
 

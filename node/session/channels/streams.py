@@ -10,7 +10,6 @@ from typing import Any, Final
 from node.broker.effects import Rejection
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands import sync_point
 from node.broker.queues.streams import commands
 from node.broker.queues.streams.commands import (
     NAME_BYTES_MAX,
@@ -19,7 +18,6 @@ from node.broker.queues.streams.commands import (
     Seek,
     StreamFacts,
 )
-from node.broker.version import Capability
 from node.errors import NotFound, PreconditionFailed, ResourceLocked
 from node.message.field_types import Table
 from node.session.access.access_control import require_access
@@ -35,24 +33,17 @@ from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.named import NamedPublisher
 from node.session.topology.lookup import await_move, find_queue, rejection_error
 
-NEEDS_UPGRADE: Final = "this request needs a cluster in which all nodes run the newest release"
 _PENDING_OFFSET_BYTES: Final = 4 * EVENT_BYTES
 """What an offset counts for until it is stored."""
 
 
 def find_stream(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueRecord]:
-    """Raises 404 unless the queue is a stream, and 406 if its group does not know the commands of this module."""
-    record, node = None, script.session.node
+    """Raises 404 unless the queue is a stream."""
+    record = None
     with suppress(ResourceLocked):  # no stream is exclusive
         record = yield from find_queue(script, name)
     if record is None or not record.settings.is_stream:
         raise NotFound(f"{resource_name('queue', name, script.session.vhost)} is no stream")
-    if not node.has_version(record.group, Capability.STREAM_NAMES):
-        yield from script.ask(
-            record.group, sync_point
-        )  # a node that has just started may not know the version
-        if not node.has_version(record.group, Capability.STREAM_NAMES):
-            raise PreconditionFailed(NEEDS_UPGRADE)
     return record
 
 

@@ -5,15 +5,13 @@ A connection that waits for its turn gets no more deliveries. Otherwise it is as
 
 from collections import OrderedDict
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.session.clients.connection import ClientConnection
 from node.session.faults import Faults
 
 TURN_WORK_MAX: Final = 400
 """Of one turn. Each step, connection, channel and consumer counts 1, so that is some 100 ordinary clients."""
-
-Session = TypeVar("Session", bound=ClientConnection)
 
 
 class ClosePacer:
@@ -30,12 +28,12 @@ class ClosePacer:
         self.work = 0
         self.waiting: OrderedDict[tuple[ClientConnection, Callable[[Any], None]], None] = OrderedDict()
 
-    def run(self, session: Session, step: Callable[[Session], None]) -> None:
+    def run[Session: ClientConnection](self, session: Session, step: Callable[[Session], None]) -> None:
         """Take a step towards the end of a connection, now or in a later turn. By then it may have ended otherwise."""
         if not self.defer(session, step):
             self.faults.guard(session, step, session)
 
-    def defer(self, session: Session, step: Callable[[Session], None]) -> bool:
+    def defer[Session: ClientConnection](self, session: Session, step: Callable[[Session], None]) -> bool:
         """Like `run`. False: this turn has room, and the caller takes the step."""
         if self.work < TURN_WORK_MAX:
             self.work += 1

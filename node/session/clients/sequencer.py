@@ -6,14 +6,11 @@ waits, all later events of the client wait behind it.
 
 from abc import abstractmethod
 from collections import deque
-from typing import TypeVar
 
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Task
-
-Event = TypeVar("Event")
 
 
 class Sequencer[Event](Task):

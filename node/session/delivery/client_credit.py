@@ -8,14 +8,11 @@ A queue with limits or keys counts each message that it assigns, also one that t
 is exact: it begins closed, and shrinks before each settlement.
 """
 
-from collections.abc import Generator
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
-from node.broker.effects import PendingSupply, QueueState
+from node.broker.effects import PendingSupply
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import query_pending_supply
-from node.broker.queues.streams.readers import SLICES_PER_READER_TURN
-from node.broker.version import Capability
 from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
@@ -65,7 +62,6 @@ class ClientCredit:
         "_awaits_drain_reply",
         "_consumer",
         "_drain_polls",
-        "_drain_rounds",
         "_flow_frame_count",
         "_had_credit",
         "_link",
@@ -84,7 +80,7 @@ class ClientCredit:
         self._peak_window = 0
         self._flow_frame_count = 0  # how many have come
         self._had_credit = False  # after the last flow or delivery
-        self._drain_rounds = self._drain_polls = 0
+        self._drain_polls = 0
         self._awaits_drain_reply = False  # a round of the drain waits for the group
         self.is_exact = False
         self.presettled: tuple[int, int] | None = None
@@ -116,7 +112,7 @@ class ClientCredit:
     def update(self) -> None:
         """The client has set its credit. If it has taken that back, it is not about to renew it."""
         self._flow_frame_count += 1
-        self._drain_rounds = self._drain_polls = 0
+        self._drain_polls = 0
         consumer = self._live_consumer()
         if consumer is not None and consumer.may_be_scheduled:
             self.is_exact = consumer.settings.has_keys_or_throttles
@@ -226,10 +222,9 @@ class ClientCredit:
     def _drain_round(self, task: Task, consumer: ClientConsumer) -> Script:
         """Ask the group whether it has more. Its reply follows all that it assigns up to then."""
         group, flows, before = consumer.group, self._flow_frame_count, consumer.assigned_count
-        can_tell = self._session.node.has_version(group, Capability.DRAIN_POINTS)
         self._session.context.consumers.submit_settlements(group)
         self._awaits_drain_reply = True
-        pending = yield from (self._query_pending if can_tell else self._guess_pending)(task, consumer)
+        pending = PendingSupply((yield from task.ask(group, query_pending_supply, consumer.id)))
         self._awaits_drain_reply = False
         if consumer.writer is None:
             return
@@ -266,32 +261,6 @@ class ClientCredit:
                 consumer.group, commands.resize_window(consumer.id, consumer.open_window)
             )
             self._advance(consumer)
-
-    def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
-        return PendingSupply((yield from task.ask(consumer.group, query_pending_supply, consumer.id)))
-
-    def _guess_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
-        """For a group of release 0.5. More may come unless a round brings nothing.
-
-        In a busy queue none does. There a later round is enough that has filled neither the window nor an entry.
-        """
-        node, group, before = self._session.node, consumer.group, consumer.assigned_count
-        room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
-        few = max(min(room, SLICES_PER_READER_TURN), 1) if self._drain_rounds else 1
-        self._drain_rounds += 1
-        node.submit(group, commands.sync_point(task.request(group)))
-        record = node.metadata.topology.queue_by_uid(consumer.uid)
-        if record is None or consumer.reads_stream or record.settings.order_by:
-            yield
-            has_ready = False
-        else:
-            node.query_queue(group, consumer.uid, task.request(group))
-            replies = (yield), (yield)
-            state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
-            has_ready = state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
-        if consumer.assigned_count - before >= few:
-            return PendingSupply.COMING
-        return PendingSupply.HELD if has_ready else PendingSupply.NOTHING
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
         consumer.close_window()

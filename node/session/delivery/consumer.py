@@ -21,7 +21,6 @@ from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
 from node.broker.queues.commands.consuming import UNPORTIONED_MAX
-from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
@@ -144,10 +143,9 @@ class AckBatcher:
     background batch, which shares a round with the next batch of the group.
     """
 
-    __slots__ = ("_node", "_notes", "by_group")
+    __slots__ = ("_notes", "by_group")
 
-    def __init__(self, node: NodeInterface, notes: DeliveryTracer) -> None:
-        self._node = node
+    def __init__(self, notes: DeliveryTracer) -> None:
         self._notes = notes
         self.by_group: dict[int, dict[int, list[commands.Range]]] = {}
 
@@ -171,7 +169,7 @@ class AckBatcher:
         parts: list[bytes] = []
         if group in self.by_group:
             holders = self.by_group.pop(group)
-            is_bulk = len(holders) >= BULK_ACKS_MIN and self._node.has_version(group, Capability.BULK_ACKS)
+            is_bulk = len(holders) >= BULK_ACKS_MIN
             acks: list[int] = []
             for holder, ranges in holders.items():
                 if is_bulk and len(ranges) == 1 and ranges[0][1] - ranges[0][0] < UNPORTIONED_MAX:
@@ -235,7 +233,7 @@ class Consumers:
         self.stopwatch = stopwatch
         self.by_id: dict[int, ClientConsumer] = {}
         self.notes = notes
-        self.ack_batcher = AckBatcher(node, notes)
+        self.ack_batcher = AckBatcher(notes)
         self.awaiting: dict[int, Flushable] = {}
         self.blocked: dict[ClientConsumer, int | None] = {}
         self.due: dict[ClientConsumer, None] = {}
@@ -789,11 +787,7 @@ class ClientConsumer:
         node = self._consumers.node
         if self.window + count > self.cap:
             count = max(self.cap - self.window, 0)
-        if (
-            count == self.depth
-            or self.state is NO_CREDIT
-            or not node.has_version(self.group, Capability.READ_AHEAD)
-        ):
+        if count == self.depth or self.state is NO_CREDIT:
             return
         if count:
             # A client without read-ahead needs it soon: its next ack should find a message here.

@@ -6,7 +6,7 @@ IDS_PER_BOOT: Final = 1 << 27
 
 
 def first_consumer_id(boot: int) -> int:
-    """Boot epochs rise by random steps. The ids lie above those of release 1.0, and below 2**53 for JSON's sake."""
+    """Boot epochs rise by random steps. The ids lie above those in logs of 1.0, and below 2**53 for JSON's sake."""
     return (1 << 52) + boot * IDS_PER_BOOT % (1 << 51) + 1
 
 

@@ -9,7 +9,6 @@ The group counts the read-ahead as ready until it is told that it has ended. So 
 from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.queues.read_ahead import EXPIRY_MS_MIN
-from node.broker.version import Capability
 from node.session.delivery.consumer import Consumers
 from node.session.delivery.progress import AckProgress
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
@@ -84,12 +83,7 @@ class Getter:
         self._requested_ms = self._consumers.stopwatch.now_ms()
         depth = self._ack_rate.target_depth(self._taken_count, node.now_ms(), node.round_ms(self.group))
         ids = (request_id, self._session, self.id, self.uid)
-        if no_ack and node.has_version(self.group, Capability.SETTLE_ON_SEND):
-            node.submit(self.group, commands.get_some(*ids, depth, settles_on_send=True))
-        elif node.has_version(self.group, Capability.READ_AHEAD):
-            node.submit(self.group, commands.get_some(*ids, depth))
-        else:
-            node.submit(self.group, commands.get_one(*ids))
+        node.submit(self.group, commands.get_some(*ids, depth, settles_on_send=no_ack))
 
     def keep(self, got: GetResult) -> GetResult:
         """Take the reply of the group: buffer the read-ahead, and return the message for the client."""

@@ -11,7 +11,6 @@ from typing import Any
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams.local_reading import LocalSlices, has_ample_retention
-from node.broker.version import Capability
 from node.limits import NEVER_MS
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.consumer import NO_CREDIT, UNLIMITED
@@ -24,13 +23,7 @@ REPORT_MS = 1_000
 
 
 def can_read_locally(node: NodeInterface, record: QueueRecord) -> bool:
-    """The stream may move to any shard. Once the metadata has the version, no shard waits for a node to take it."""
-    return (
-        record.group not in node.relayed
-        and node.has_version(record.group, Capability.LOCAL_READERS)
-        and node.metadata.version >= Capability.LOCAL_READERS
-        and has_ample_retention(record.settings)
-    )
+    return record.group not in node.relayed and has_ample_retention(record.settings)
 
 
 class LocalReader(ChunkReader):
@@ -62,7 +55,7 @@ class LocalReader(ChunkReader):
             return False
         found = self._look_up(SLICES_PER_READ_MAX if self._is_filtered else min(credit, SLICES_PER_READ_MAX))
         if found is None:
-            self.report(is_forced=self._next_id > 1)  # a shard of an older version ignores reports
+            self.report()
             self.resize(self.window)
             return False
         return self._send(found)
@@ -99,9 +92,9 @@ class LocalReader(ChunkReader):
     def on_timer(self, _now_ms: int) -> None:
         self._consumers.ack_batcher.add(self.group, self.id, 1, self._next_id - 1)
 
-    def report(self, *, is_forced: bool = False) -> None:
+    def report(self) -> None:
         """Tell the group its position with the next batch of acks, unless the group knows it."""
-        if is_forced or self.timer_due_ms != NEVER_MS:
+        if self.timer_due_ms != NEVER_MS:
             self._session.context.timers.drop(self)
             self.on_timer(0)
 

@@ -5,7 +5,7 @@ next slice of the run usually begins there. Slices that are scattered over many 
 """
 
 from collections.abc import Callable, Container, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MAGIC
@@ -24,7 +24,6 @@ from node.session.interfaces import NodeInterface
 _NO_ENTRY = (0, 0, 0, b"")
 _NOT_DECODED = (b"", (), None)
 
-T = TypeVar("T")
 
 CACHED_RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
@@ -36,7 +35,7 @@ class Locator:
     Attributes:
         lapsed: groups in which the node has no lease now (cluster/membership/leases.py). Their messages wait.
             So do all messages without the lease on the metadata: a consumer may have lost its permission to read.
-        due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
+        due_ms: when the slice that was located last began to wait in its queue.
     """
 
     __slots__ = (
@@ -150,7 +149,7 @@ class Locator:
             data, command_offset, *_ = commands.find(data, command_offset, record, count)
         return commands.is_dead_letter(data, command_offset)
 
-    def decoded(self, decode: Callable[[bytes, int, int], T], data: bytes, offset: int, count: int) -> T:
+    def decoded[T](self, decode: Callable[[bytes, int, int], T], data: bytes, offset: int, count: int) -> T:
         """What a function makes of located records. The next consumer of the same ones gets the same object."""
         known, key, _ = self._decoded
         if known is not data or key != (decode, offset, count):

@@ -1,7 +1,7 @@
 """Messages that many consumers get alike. They wait as one object, and are located and decoded once in a turn."""
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice, numbered
@@ -13,8 +13,6 @@ from node.session.monitoring.latencies import IN_QUEUE, pack_times
 
 JOINED_BYTES_MAX: Final = 256 << 10
 """More is written slice by slice, as far as the budgets for output allow."""
-
-T = TypeVar("T")
 
 
 class SharedSlices:
@@ -86,7 +84,7 @@ class SharedRecords:
         self.waits = waits
         self._decoded: dict[object, Any] = {}
 
-    def decoded(self, decode: Callable[[bytes, int], T]) -> T:
+    def decoded[T](self, decode: Callable[[bytes, int], T]) -> T:
         """What a function makes of the records and their number. It is called once."""
         if decode not in self._decoded:
             self._decoded[decode] = decode(self.data, self.count)

@@ -6,7 +6,6 @@ The reader's node may have no replica, so it asks the group, and only if the rea
 from typing import Final, NamedTuple
 
 from node.broker.queues.streams.commands import NEXT, StreamFacts
-from node.broker.version import Capability
 from node.limits import NEVER_MS
 from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import PendingRequests, Script, Task
@@ -52,12 +51,8 @@ class StartCheck:
 
     def on_timer(self, _now_ms: int) -> None:
         self._requests.timers.after(RECHECK_MS, self)
-        group = self._reader.group  # a placeholder, while the stream moves
-        if (
-            group >= 0
-            and not self._is_querying
-            and self._requests.node.has_version(group, Capability.INCARNATIONS)
-        ):
+        is_moving = self._reader.group < 0  # its group is a placeholder then
+        if not (is_moving or self._is_querying):
             self._requests.run(self._ask)
 
     def _ask(self, task: Task) -> Script:

@@ -4,7 +4,6 @@ from typing import Any, Final
 
 from node.broker.effects import Slice
 from node.broker.queues.commands.consuming import ALL_IDS
-from node.broker.version import Capability
 from node.message import codec
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.start_check import BeyondEnd, StartCheck
@@ -36,32 +35,19 @@ class StreamReader(ClientConsumer):
         incarnations: the stream's, packed. Only a pinned reader gets them.
     """
 
-    __slots__ = ("_awaits_upgrade", "incarnations", "start_check")
+    __slots__ = ("incarnations", "start_check")
 
     needs_each_slice = reads_stream = True
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
-        self.incarnations: bytes | None = None
-        self._awaits_upgrade = False
+        self.incarnations = b""
         self.start_check: StartCheck | None = None
 
-    def pin(self, reply: object) -> None:
-        """Take the group's reply to a reader that has asked to be pinned."""
-        self.incarnations = reply if isinstance(reply, bytes) else None
-        self._awaits_upgrade = self.incarnations is None
-
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
-        """A group cannot pin a reader before its upgrade. So this node cancels it before the first incarnation."""
         if self.start_check is not None:
             self._stop_start_check()
-        if not (
-            self._awaits_upgrade and self._consumers.node.has_version(self.group, Capability.INCARNATIONS)
-        ):
-            super().deliver(slices, is_late=is_late)
-        elif self.writer is not None:
-            self._submit(self.detach_commands(0))
-            self.writer.cancelled(self)
+        super().deliver(slices, is_late=is_late)
 
     def _stop_start_check(self) -> None:
         if self.start_check is not None:

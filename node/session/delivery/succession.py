@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from cluster.backoff import Backoff
 from node.broker.effects import LivenessChallenge, LivenessConfirmed
 from node.broker.queues import commands
-from node.broker.version import Capability
 from node.session.delivery.consumer import Consumers
 from node.session.pending_requests import Script, Signal, Task
 
@@ -56,12 +55,10 @@ class Successions:
         finally:
             del self._newcomers[consumer_id]
 
-    def must_wait(self, newcomer: Newcomer, group: int) -> bool:
+    def must_wait(self, newcomer: Newcomer) -> bool:
         """Whether its next attach is to be refused while it has a predecessor."""
         is_overdue = self._node.now_ms() - newcomer.since_ms >= self._wait_ms_max
-        return not (newcomer.is_predecessor_alive or is_overdue) and self._node.has_version(
-            group, Capability.SUCCESSION
-        )
+        return not (newcomer.is_predecessor_alive or is_overdue)
 
     def pause(self, script: Task, newcomer: Newcomer) -> Script:
         """Wait until the next attach is due. Each pause is about as long as all before it."""

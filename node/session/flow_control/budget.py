@@ -6,14 +6,12 @@ up, it pushes back on whoever holds most. A quarter of it is shared out equally,
 
 from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Sized
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from node.session.clients.connection import ClientConnection
 
 FAIR_SHARE_DIVISOR: Final = 4
 """One of so many parts of a budget is for those who hold little."""
-
-Holder = TypeVar("Holder", bound=Hashable)
 
 
 class Tenant(NamedTuple):

@@ -13,7 +13,6 @@ from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams import commands
 from node.broker.queues.streams.commands import Seek, StreamFacts
-from node.broker.version import Capability
 from node.errors import ResourceError
 from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import MemoryGuard
@@ -151,9 +150,6 @@ class StreamNameAdmission:
         self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool
     ) -> Generator[None, Any, bool]:
         """Ask the group: the local replica may lag, or there may be none."""
-        node = self._node
-        if not node.has_version(record.group, Capability.STREAM_NAMES):
-            return False
         if isinstance(reply := (yield from self.query(task, record, name, commands.NEXT)), Rejection):
             return False
         facts = StreamFacts.unpack(reply)

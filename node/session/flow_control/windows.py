@@ -20,7 +20,6 @@ from typing import Final
 
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.broker.queues.streams.readers import WINDOW_MAX
-from node.broker.version import Capability
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
@@ -58,7 +57,7 @@ class WindowCaps:
     def begin(self, consumer: ClientConsumer) -> None:
         """Give a consumer its first cap, if it needs one. Call this before it is attached, and `add` afterwards."""
         spare = self._memory_guard.available(ASSIGNED_RUN, is_urgent=_has_usual_prefetch(consumer))
-        if (spare and not consumer.reads_stream) or not self._can_cap(consumer):
+        if spare and not consumer.reads_stream:
             return
         wanted, cap = (
             _wanted_window(consumer),
@@ -139,9 +138,7 @@ class WindowCaps:
         uncapped = (
             each
             for each in self._consumers.by_id.values()
-            if each.cap == UNLIMITED
-            and not (spares_usual and _has_usual_prefetch(each))
-            and self._can_cap(each)
+            if each.cap == UNLIMITED and not (spares_usual and _has_usual_prefetch(each))
         )
         for consumer in list(islice(uncapped, CAP_CHANGES_PER_TICK)):
             self._set_cap(consumer, self._fair_share_cap(len(self._consumers.by_id)))
@@ -157,7 +154,7 @@ class WindowCaps:
             if consumer.read_ahead.slice_count > UNSENT_SLICES_MAX:
                 cap = min(cap, CAPPED_WINDOW_MAX)
             # The share changes a little with each tick, which is not worth a command.
-            if 2 * cap <= consumer.cap and self._can_cap(consumer):
+            if 2 * cap <= consumer.cap:
                 self._set_cap(consumer, cap)
 
     def _raise_caps(self) -> int:
@@ -226,11 +223,6 @@ class WindowCaps:
         """The cap while there is no room: all busy consumers together may hold what a reserve has."""
         share = self._memory_guard.reserved(ASSIGNED_RUN) // max(self._busy_consumer_count, others, 1)
         return min(max(share, CAP_MIN), CAPPED_WINDOW_MAX)
-
-    def _can_cap(self, consumer: ClientConsumer) -> bool:
-        return not consumer.no_ack or self._consumers.node.has_version(
-            consumer.group, Capability.NO_ACK_WINDOWS
-        )
 
 
 def _has_usual_prefetch(consumer: ClientConsumer) -> bool:

@@ -179,10 +179,7 @@ class DeadLetterRouter:
             return not is_refused
 
         if not is_event_exchange(record.vhost, exchange):
-            plan = router.plan(
-                router.node_plans(record.vhost), exchange, keys, view,
-                is_current=False, accepts=accepts,
-            )  # fmt: skip
+            plan = router.plan(router.node_plans(record.vhost), exchange, keys, view, accepts=accepts)
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         is_cacheable = plan is not NOWHERE and not view.is_route_random

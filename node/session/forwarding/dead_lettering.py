@@ -165,8 +165,6 @@ def _submit_done(
                 dropped, reported = [], end
             else:
                 dropped.append((first, end, fate))
-    if dropped and not node.has_version(group, Capability.BOOKS):
-        dropped = []
     if reported < last:
         parts += commands.dead_letters_done(uid, last, dropped)
     node.submit(group, parts)
@@ -208,6 +206,8 @@ class DeadLetterForwarder:
         )
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
         self._last_unroutable_seq = 0  # the last of a run that has found no queue
+        self._drained_end_seq = 0
+        self._drained: set[int] = set()  # targets that were empty, and so take the letters below that number
         self._work = 0.0  # of the present `forward`
         self._seen_number = last_number()  # the outbox ended here at the last step
         self._inflow_count = 0  # so many more letters get the `INFLOW_DISCOUNT`
@@ -427,7 +427,7 @@ class DeadLetterForwarder:
             return False
         plan = batch.plan
         if _adds_memory(plan) and not (
-            self._context.memory.has_room(FANOUT) or self._has_drained(plan, after) or self._admit()
+            self._context.memory.has_room(FANOUT) or self._has_drained(batch, after) or self._admit()
         ):
             return False
         window = window_of(plan.groups)
@@ -473,12 +473,19 @@ class DeadLetterForwarder:
             return self._context.node.cluster_ms() - since_ms >= LONG_AWAY_MS
         return obstacle is Obstacle.TARGET_FULL
 
-    def _has_drained(self, plan: RoutePlan, unsent: DeadLetterBatch | None) -> bool:
-        """Empty targets need no room: the outbox may be what holds the memory, and it leaves only through them."""
-        if plan.is_costly and (unsent is not None or self._sender.in_flight_bytes):
-            return False
-        node = self._context.node
-        return all(node.is_empty(each.group, each.uid) for each in plan.records)
+    def _has_drained(self, batch: DeadLetterBatch, unsent: DeadLetterBatch | None) -> bool:
+        """Empty targets need no room: the outbox may be what holds the memory, and it leaves only through them.
+
+        They get as many letters as can be in flight, even if those take several steps.
+        """
+        plan, is_empty = batch.plan, self._context.node.is_empty
+        if plan.is_costly:
+            is_idle = unsent is None and not self._sender.in_flight_bytes
+            return is_idle and all(is_empty(each.group, each.uid) for each in plan.records)
+        if batch.first >= self._drained_end_seq:
+            self._drained, self._drained_end_seq = set(), batch.first + IN_FLIGHT_MAX
+        self._drained.update([each.uid for each in plan.records if is_empty(each.group, each.uid)])
+        return all(each.uid in self._drained for each in plan.records)
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         """Whether the bytes in flight or the work of this step allow no further letter."""

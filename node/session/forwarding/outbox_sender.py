@@ -15,10 +15,9 @@ from enum import Enum, auto
 from typing import Any
 
 from node.broker.queues import commands
-from node.broker.version import Capability
 from node.session.context import SessionContext
 from node.session.pending_requests import NoReply, Script, Task
-from node.session.publishing.route_cache import RoutePlan, options_for
+from node.session.publishing.route_cache import RoutePlan
 
 
 class Outcome(Enum):
@@ -47,14 +46,12 @@ def enqueue(
     `on_request` gets the group and the id of each request.
     """
     node = task.requests.node
-    options = options_for(node, plan.groups, options)
     for group, targets in zip(plan.groups, plan.targets, strict=True):
         request_id = task.request(group)
         if on_request is not None:
             on_request(group, request_id)
         parts = commands.enqueue_with(request_id, targets, len(packed), packed, options)
-        is_flagged = trace_flags and node.has_version(group, Capability.TRACING)
-        node.submit(group, commands.trace(trace_flags) + parts if trace_flags and is_flagged else parts)
+        node.submit(group, commands.trace(trace_flags) + parts if trace_flags else parts)
     return len(plan.groups)
 
 

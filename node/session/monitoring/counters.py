@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Mapping
 from functools import lru_cache
 from operator import add, attrgetter
-from typing import ClassVar, Final, TypeVar
+from typing import ClassVar, Final
 
 from cluster.replication.histogram import Histogram
 from node.broker.metadata.records import QueueRecord
@@ -34,8 +34,6 @@ UNCOUNTED_ROUTES_MAX: Final = 4
 
 SIZE_BUCKETS_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 LARGE_MESSAGE_BYTES: Final = 100_000
-
-_Key = TypeVar("_Key", bound=Hashable)
 
 
 class Counters:
@@ -316,7 +314,7 @@ class NodeCounters:
         for key in [key for key in self._traffic_by_label if key[1] in names]:
             del self._traffic_by_label[key]
 
-    def _traffic_of(self, by_key: dict[_Key, Traffic], key: _Key) -> Traffic:
+    def _traffic_of[Key: Hashable](self, by_key: dict[Key, Traffic], key: Key) -> Traffic:
         traffic = by_key.get(key)
         if traffic is None:
             traffic = by_key[key] = Traffic(self._now_ms())

@@ -15,7 +15,7 @@ from node.session.flow_control.backpressure import BackPressure
 from node.session.interfaces import EventsDropped, Output
 from node.session.pending_requests import PendingRequests, Script, Signal, Task
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import MetadataBehind, QueueMoving, Router
+from node.session.publishing.router import QueueMoving, Router
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Messages that are submitted and not stored yet. What can wait does so at half of this; others are dropped at it."""
@@ -66,25 +66,19 @@ class BoundedSender:
         while self.is_busy:
             yield from task.wait(self._stored_signal)
 
-    def plan(
-        self, vhost: str, key: str, properties: BasicProperties, *, is_current: bool = False
-    ) -> RoutePlan:
+    def plan(self, vhost: str, key: str, properties: BasicProperties) -> RoutePlan:
         """Raises NoPlanYet."""
         router, message = self._router, DecodedMessage(properties, self._node.random_bytes)
-        return router.plan(router.node_plans(vhost), self._exchange, (key,), message, is_current=is_current)
+        return router.plan(router.node_plans(vhost), self._exchange, (key,), message)
 
     def await_plan(
         self, task: Task, vhost: str, key: str, properties: BasicProperties
     ) -> Generator[None, Any, RoutePlan]:
-        is_current = False
         while True:
             try:
-                return self.plan(vhost, key, properties, is_current=is_current)
+                return self.plan(vhost, key, properties)
             except QueueMoving:
                 yield from task.wait(self._router.moves.ended)
-            except MetadataBehind:
-                yield from task.barrier()
-                is_current = True
 
     def submit(self, plan: RoutePlan, records: Sequence[bytes], *, is_urgent: bool = False) -> None:
         """Submit messages as one command for each group of their plan, or drop them."""

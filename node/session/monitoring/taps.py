@@ -52,8 +52,8 @@ class Copy(NamedTuple):
     at_ms: int
     record: Record
     body_bytes: int
-    is_routed: bool | None = None
-    """Whether a queue or a subscriber has matched. None: a node of an earlier release does not tell."""
+    is_routed: bool
+    """Whether a queue or a subscriber has matched."""
 
 
 class Target(NamedTuple):

@@ -109,7 +109,7 @@ class Bundle:
             dedup_ids, columns[1], columns[2], digests = zip(*each, strict=True)
             if has_digests := any(digests) and _know_digests(node, self.plan.groups):
                 dedup_ids = digests
-        parts = self._positions_by_command(node, priorities, columns) if self.count > 1 else ()
+        parts = self._positions_by_command(priorities) if priorities and self.count > 1 else ()
         if len(parts) <= 1:
             self._set_options(priorities[0] if priorities else 0, dedup_ids, columns, has_digests)
             return [self]
@@ -126,7 +126,7 @@ class Bundle:
             if self.options is not None and self.options.source_uid:
                 part.options = self.options._replace(source_seq=self.options.source_seq + positions[0])
             part._set_options(
-                priorities[positions[0]] if priorities else 0,
+                priorities[positions[0]],
                 [dedup_ids[at] for at in positions] if dedup_ids else (),
                 [[column[at] for at in positions] if column else () for column in columns],
                 has_digests,
@@ -134,28 +134,14 @@ class Bundle:
             bundles.append(part)
         return bundles
 
-    def _positions_by_command(
-        self, node: NodeInterface, priorities: Sequence[int], columns: list[Sequence[int]]
-    ) -> Sequence[Sequence[int]]:
+    def _positions_by_command(self, priorities: Sequence[int]) -> Sequence[Sequence[int]]:
         """The messages of each command, in the order of their first."""
-        parts: Sequence[Sequence[int]] = [range(self.count)]
-        if priorities:
-            priority_at = priorities.__getitem__
-            is_numbered = self.options is not None and self.options.source_uid  # a command has no gaps then
-            order = (
-                sorted(parts[0], key=priority_at)
-                if self.plan.may_sort_by_priority and not is_numbered
-                else parts[0]
-            )
-            parts = sorted([list(same) for _, same in groupby(order, priority_at)])
-        for group in self.plan.groups:
-            if not node.has_version(group, Capability.TIME_COLUMNS):  # it knows no columns
-                return [
-                    list(same)
-                    for part in parts
-                    for _, same in groupby(part, lambda at: [column[at] for column in columns if column])
-                ]
-        return parts
+        priority_at = priorities.__getitem__
+        is_numbered = self.options is not None and self.options.source_uid  # a command has no gaps then
+        order: Sequence[int] = range(self.count)
+        if self.plan.may_sort_by_priority and not is_numbered:
+            order = sorted(order, key=priority_at)
+        return sorted([list(same) for _, same in groupby(order, priority_at)])
 
     def _set_options(
         self, priority: int, dedup_ids: Sequence[bytes], columns: list[Sequence[int]], has_digests: bool
@@ -183,16 +169,8 @@ def _know_digests(node: NodeInterface, groups: Sequence[int]) -> bool:
     """Whether these groups take `MessageOptions.has_digests`.
 
     They all do once any group has the capability, because every node then runs this code. The version of a shard alone
-    would not do: a node that has just started may see an old one, and that is when clients resend. The exception is a
-    group that is known to store whole ids still, as it may at the end of an upgrade.
+    would not do: a node that has just started may see an old one, and that is when clients resend.
     """
-    if any(_stores_whole_ids(node, group) for group in groups):
-        return False
     return node.metadata.version >= Capability.CONTENT_IDS or any(
         node.has_version(group, Capability.CONTENT_IDS) for group in groups
     )
-
-
-def _stores_whole_ids(node: NodeInterface, group: int) -> bool:
-    """False too if this node does not know the group's version yet."""
-    return not node.has_version(group, Capability.HASHED_IDS) and node.has_version(group, Capability.POLICIES)

@@ -251,7 +251,7 @@ def _milliseconds(headers: Table, name: str, value_max: int) -> int:
 
 
 def _delivery_time_ms(headers: Table) -> int:
-    """0 for a value that is no time: release 1.0 took any, and a link could never pass a message that is refused.
+    """0 for a value that is no time: a link could never pass a message that is refused.
 
     A timestamp of AMQP 1.0 is cut to seconds in its header. The original has the milliseconds.
     """

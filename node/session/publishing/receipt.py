@@ -4,7 +4,6 @@ from collections import deque
 
 from node.broker.effects import Overflowed, Refusal, disjoint_refusals
 from node.broker.queues.commands import TraceFlag
-from node.broker.version import Capability
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.pending_requests import Script, Task
 from node.session.publishing.bundle import Bundle
@@ -71,9 +70,6 @@ class Receipt:
         for position, group in enumerate(self.groups):
             # A group applies in order, so the reply to the last command covers all.
             request_id = session.requests.issue(self, group, has_deadline=False, id_flags=last.plan.id_flags)
-            has_id_flags = bundles[0] is not last and session.node.has_version(
-                group, Capability.REQUEST_FLAGS
-            )
             parts: list[bytes] = []
             parts_bytes = 0
             for bundle in bundles:
@@ -82,8 +78,7 @@ class Receipt:
                 if parts and parts_bytes + bundle.packed_bytes > RUN_BYTES_MAX_DEFAULT:
                     submit(group, tuple(parts), is_deferred=is_deferred)
                     parts, parts_bytes = [], 0
-                id_flags = bundle.plan.id_flags if has_id_flags else 0
-                parts += bundle.command(request_id if bundle is last else id_flags, position)
+                parts += bundle.command(request_id if bundle is last else bundle.plan.id_flags, position)
                 parts_bytes += bundle.packed_bytes
             submit(group, tuple(parts), is_deferred=is_deferred)
 
@@ -147,7 +142,7 @@ class Receipt:
             self.session.context.faults.contain(self.session, error)
 
     def _on_rejected(self, refused: Overflowed) -> None:
-        """A queue has moved away, or its group predates `NO_REFUSAL_EXPECTED_BIT`. The rejected positions are unknown.
+        """A queue has moved away, although no refusal was expected. The rejected positions are unknown.
 
         All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """

@@ -18,8 +18,6 @@ from node.broker.queues import commands
 from node.broker.queues.commands.costs import run_bytes, splits_runs
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
 from node.broker.queues.commands.special_ids import CONDITION_BITS, NO_REFUSAL_EXPECTED_BIT
-from node.broker.version import Capability
-from node.session.interfaces import NodeInterface
 
 Route = Collection[tuple[int, Sequence[int]]]
 """(group, uids), with each group once."""
@@ -307,7 +305,7 @@ class PlanCache:
         self._by_key: dict[Hashable, CacheEntry] = {}
         self.cheap: dict[Hashable, CacheEntry] = {}
         self.has_costly = False
-        self._by_targets: dict[Hashable, RoutePlan] = {}
+        self._by_targets: dict[tuple[object, ...], RoutePlan] = {}
         self._target_count = 0
         self.indexes: Indexes = {}
         self.allows_key: Callable[[str, str], bool] | None = None
@@ -379,7 +377,7 @@ class PlanCache:
         plan = audience.joined(new_plan((), inboxes)) if inboxes else audience
         return self._add((audience.uids, *inboxes), plan)
 
-    def _add(self, key: Hashable, plan: RoutePlan) -> RoutePlan:
+    def _add(self, key: tuple[object, ...], plan: RoutePlan) -> RoutePlan:
         if len(self._by_targets) >= PLANS_MAX or self._target_count > CACHED_TARGETS_MAX:
             self.clear()
         self._by_targets[key] = plan
@@ -402,12 +400,3 @@ class ExpiringPlanCache(PlanCache):
         if self._now_ms() >= self._ends_ms:
             self.clear()
         return super().known(version)
-
-
-def options_for(
-    node: NodeInterface, groups: tuple[int, ...], options: commands.MessageOptions
-) -> commands.MessageOptions:
-    """The options of messages, without what one of their groups does not know yet during an upgrade."""
-    if options.bcc and not all(node.has_version(group, Capability.BCC_KEYS) for group in groups):
-        return options._replace(bcc=b"")
-    return options

@@ -171,10 +171,6 @@ class QueueHeld(QueueMoving):
         self.uid = uid
 
 
-class MetadataBehind(NoPlanYet):
-    """It may have a subscriber that is not known here yet; see `TopicRoutes.is_behind`. Pass a read barrier."""
-
-
 class Router:
     """One for each node. It has the route caches of the node."""
 
@@ -214,7 +210,6 @@ class Router:
         routing_keys: Sequence[str],
         message: RoutableMessage,
         *,
-        is_current: bool,
         topic: str = "",
         sender: int = 0,
         is_local: bool = True,
@@ -223,7 +218,6 @@ class Router:
         """Route a message in the vhost of `plans`, whose version must be `known`.
 
         Args:
-            is_current: the metadata is no older than the message.
             topic: if the message names one. Otherwise its first routing key tells it.
             sender: see `TopicRoutes.subscribers`.
             is_local: see there.
@@ -236,7 +230,7 @@ class Router:
             NoPlanYet: nothing has happened.
         """
         queues, uids, inboxes = self._match(
-            plans.vhost, exchange, routing_keys, message, topic, sender, is_local, is_current
+            plans.vhost, exchange, routing_keys, message, topic, sender, is_local
         )
         if uids:
             if queues:
@@ -268,14 +262,11 @@ class Router:
         topic: str,
         sender: int = 0,
         is_local: bool = True,
-        is_current: bool = True,
     ) -> tuple[Sequence[QueueRecord], frozenset[int], Sequence[Inbox]]:
-        """The fields of `Receivers`. Raises MetadataBehind."""
+        """The fields of `Receivers`."""
         topology, topics = self.node.metadata.topology, self.topics
         follows = binding_filter(self.node.metadata, vhost, topic) if topic else None
         if follows is not None or topics.may_reach_subscribers(vhost, exchange):
-            if not is_current and topics.is_behind:
-                raise MetadataBehind
             queues, is_reached = topology.route_via(
                 vhost, exchange, routing_keys, message, TOPIC_EXCHANGE, follows=follows
             )
@@ -420,9 +411,7 @@ class TopicPlans:
         self._plans = router.shared_plans(vhost)
         self._is_local = is_local
 
-    def plan(
-        self, topic: str, properties: Callable[[], BasicProperties], sender: int, *, is_current: bool
-    ) -> RoutePlan:
+    def plan(self, topic: str, properties: Callable[[], BasicProperties], sender: int) -> RoutePlan:
         """As `Router.plan`. Only an exchange behind `amq.topic` asks for the `properties`."""
         router, plans, key = self._router, self._plans, (topic, self._is_local)
         entry = plans.known(router.node.metadata.routes_version).get(key)
@@ -433,14 +422,15 @@ class TopicPlans:
         message = DecodedMessage(properties, router.node.random_bytes)
         plan = router.plan(
             plans, TOPIC_EXCHANGE, (record_key_of(topic),), message,
-            is_current=is_current, topic=topic, sender=sender, is_local=self._is_local,
+            topic=topic, sender=sender, is_local=self._is_local,
         )  # fmt: skip
         if router.held and not router.held.isdisjoint(plan.uids):
             if self._may_be_held:
                 router.check_held(plan)
             return plan
         is_cacheable = not (sender or message.was_inspected) and len(topic) <= CACHED_TOPIC_SIZE_MAX
-        if is_cacheable and router.topics.watch(plans.vhost, topic, plans, key):
+        if is_cacheable:
+            router.topics.watch(plans.vhost, topic, plans, key)
             plans.keep(key, TOPIC_EXCHANGE, plan)
         return plan
 

@@ -51,7 +51,6 @@ class TopicRoutes(SelfSizing):
         "_has_ever_changed",
         "_match_cache",
         "_node",
-        "_revision_min",
         "_wasted_scan_steps",
         "_watched",
         "_watched_count",
@@ -67,7 +66,6 @@ class TopicRoutes(SelfSizing):
         self._match_cache: dict[tuple[str, str], Sequence[Mapping[Any, Subscription]]] = {}
         self.remote: dict[int, Filters] = {}
         self._broadcast_nodes: tuple[int, ...] = ()
-        self._revision_min = 0
         self._watched: dict[str, TopicTree[list[tuple[PlanCache, Hashable]]]] = {}
         self._watched_count = self._wasted_scan_steps = 0
         self._has_ever_changed = False
@@ -143,21 +141,14 @@ class TopicRoutes(SelfSizing):
     def forget_matches(self) -> None:
         self._match_cache.clear()
 
-    @property
-    def is_behind(self) -> bool:
-        """Another node has acknowledged a subscription that the metadata here still lacks. Route after a barrier."""
-        return self._revision_min > self._node.metadata.revision
-
     # Cached plans
 
     @property
     def has_watched_plans(self) -> bool:
         return bool(self._watched)
 
-    def watch(self, vhost: str, topic: str, plans: PlanCache, key: Hashable) -> bool:
-        """Evict `key` from `plans` when a filter of the topic changes. False: do not cache it now."""
-        if self.is_behind:
-            return False
+    def watch(self, vhost: str, topic: str, plans: PlanCache, key: Hashable) -> None:
+        """Evict `key` from `plans` when a filter of the topic changes."""
         if self._watched_count >= WATCHED_PLANS_MAX:
             self.evict_all()
         tree = self._watched.get(vhost)
@@ -168,7 +159,6 @@ class TopicRoutes(SelfSizing):
         else:
             watchers.append((plans, key))
         self._watched_count += 1
-        return True
 
     def changed(self, vhost: str, topic_filter: str) -> None:
         """A filter has come or gone."""
@@ -192,12 +182,6 @@ class TopicRoutes(SelfSizing):
         """Send every message to these nodes: they have clients, and their filters are not known here."""
         if nodes != self._broadcast_nodes:
             self._broadcast_nodes = nodes
-            self.evict_all()
-
-    def expect(self, revision: int) -> None:
-        """Route no more messages until the metadata has this revision."""
-        self._revision_min = max(self._revision_min, revision)
-        if self.is_behind:
             self.evict_all()
 
     def evict_all(self) -> None:

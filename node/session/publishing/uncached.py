@@ -16,11 +16,9 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.death_headers import routing_keys_in
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
-from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.limits import COPY_KEYS_MAX
 from node.message import codec
-from node.message.field_types import shown_text
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, parse_destination
 from node.session.access.access_control import (
@@ -42,7 +40,7 @@ from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.digests import with_digests
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.publisher import Publisher
-from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan, options_for
+from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan
 from node.session.publishing.router import NoPlanYet, QueueHeld
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
@@ -233,9 +231,8 @@ def _plan_for_subscribers(session: ClientSession, messages: MessageCursor) -> Ro
         return queue.owner is not None or queue.auto_delete or of_topics.queue(queue.uid) is not None
 
     plan = session.context.router.plan(
-        session.plans, exchange, (routing_key, *more_keys), messages,
-        is_current=messages.is_current, accepts=is_subscriber,
-    )  # fmt: skip
+        session.plans, exchange, (routing_key, *more_keys), messages, accepts=is_subscriber
+    )
     if session.context.router.held:
         _check_held(session, messages, plan)
     return plan
@@ -340,9 +337,7 @@ def _route_with_directives(
             ):
                 _cache_plan(session, key, messages, plan)
         if directives.bcc:
-            plan = plan.with_options(
-                options_for(session.node, plan.groups, MessageOptions(bcc=directives.bcc))
-            )
+            plan = plan.with_options(MessageOptions(bcc=directives.bcc))
         options = directives.header_options
         # A returned message has not waited, and keeps its x-delay.
         if options and options.delay_ms and plan.groups:
@@ -379,10 +374,9 @@ def _cache_plan(session: ClientSession, key: Hashable, messages: MessageCursor, 
     topics, vhost = session.context.topics, session.vhost
     if _topic_write_permissions(session, messages) is not None:
         return  # a later message with this key may name another topic
-    if not topics.may_reach_subscribers(vhost, exchange) or topics.watch(
-        vhost, topic_of(routing_key), session.plans, key
-    ):
-        session.plans.keep(key, exchange, plan)
+    if topics.may_reach_subscribers(vhost, exchange):
+        topics.watch(vhost, topic_of(routing_key), session.plans, key)
+    session.plans.keep(key, exchange, plan)
 
 
 def _topic_write_permissions(session: ClientSession, messages: MessageCursor) -> TopicPermissions | None:
@@ -419,10 +413,6 @@ def _check_write_access(session: ClientSession, name: str, routing_key: str) -> 
     check_access(
         session, "write", *(("queue", routing_key) if session.writes_to_queues else ("exchange", name))
     )
-    metadata = session.node.metadata
-    # Older releases fail when they show or move such a message.
-    if metadata.version < Capability.BINARY_KEYS and shown_text(routing_key) != routing_key:
-        raise PreconditionFailed("a routing key must be UTF-8 until all nodes run the newest release")
 
 
 def check_publishable(session: Principal, name: str) -> None:
@@ -441,9 +431,7 @@ def _plan_for(session: ClientSession, messages: MessageCursor, more_keys: tuple[
         group, uid = reply
         plan: RoutePlan = ReplyPlan(((group, (uid,)),))
     else:
-        plan = session.context.router.plan(
-            session.plans, exchange, (routing_key, *more_keys), messages, is_current=messages.is_current
-        )
+        plan = session.context.router.plan(session.plans, exchange, (routing_key, *more_keys), messages)
     if session.context.router.held:
         _check_held(session, messages, plan)
     return RETURN_PLAN if is_mandatory and not plan.groups else plan

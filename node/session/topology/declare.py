@@ -16,6 +16,7 @@ from functools import partial
 from typing import Any, Concatenate
 
 from cluster.types import METADATA_GROUP, transient_group_of
+from node.broker.argument_conflicts import PER_KEY_LIMIT_ARGUMENTS
 from node.broker.argument_tables import decode_table, encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
@@ -43,10 +44,9 @@ from node.broker.metadata.records import (
     QueueRecord,
 )
 from node.broker.quantities import normalize_arguments
-from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
+from node.broker.queue_arguments import read_settings
 from node.broker.queues import commands
 from node.broker.queues.removal import Removal
-from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError, ResourceLocked
 from node.message.field_types import Table
 from node.session.access.access_control import (
@@ -62,7 +62,7 @@ from node.session.audited_change import AuditedChange
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
-from node.session.pending_requests import Fields, Script, Task
+from node.session.pending_requests import Script, Task
 from node.session.topology import direct_reply
 from node.session.topology.lookup import (
     await_metadata,
@@ -79,8 +79,6 @@ SERVER_NAME_PREFIX = "amq.gen-"
 Command = Callable[[int], commands.Parts]
 RemovalScript = Generator[None, Any, int | bytes | Rejection]
 """Returns the shard's reply; see `Removal.of`."""
-
-VERSION_WAIT_MS_MAX = 5_000
 
 
 def declare_exchange(
@@ -177,16 +175,14 @@ def declare_queue(
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
     session.has_metadata_state = session.has_metadata_state or exclusive
     is_stream = arguments.get("x-queue-type") == "stream"
+    if arguments and not arguments.keys().isdisjoint(PER_KEY_LIMIT_ARGUMENTS):
+        yield from _check_key_limits(script, name, arguments)
     while True:  # the deadline of the requests limits how long this can go on
         group = (
             transient_group_of(node.node_id)
             if exclusive
             else node.place(session.vhost, name, is_stream=is_stream)
         )
-        if arguments and (
-            not DORMANT_IN_OLD_QUEUES.isdisjoint(arguments) or implies_unlimited_returns(arguments)
-        ):
-            yield from _prepare_new_arguments(script, name, arguments, group)
         try:
             declared: QueueDeclared = yield from _change_metadata(
                 script,
@@ -430,7 +426,7 @@ def _check_forwarding_access(script: Sequencer[Any], target: Target, exists: Cal
         raise error
 
 
-def _with_confinement(
+def _with_confinement[**Fields](
     script: Sequencer[Any],
     command: Callable[Fields, commands.Parts],
     component: str,
@@ -445,7 +441,7 @@ def _with_confinement(
     return lambda *args, **kwargs: command(*args, **kwargs) + note
 
 
-def _with_condition(
+def _with_condition[**Fields](
     command: Callable[Fields, commands.Parts], condition: Condition | None
 ) -> Callable[Fields, commands.Parts]:
     if condition is None:
@@ -490,7 +486,7 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
     return (yield from renew_queue(script, record))
 
 
-def _change_metadata(
+def _change_metadata[**Fields](
     script: Sequencer[Any],
     command: Callable[Concatenate[int, Fields], commands.Parts],
     /,
@@ -570,31 +566,12 @@ def _has_binding(session: ClientSession, source: str, key: tuple[bool, str, str,
     return not is_locked and node.lease_proves(binding.uid)
 
 
-def _prepare_new_arguments(script: Sequencer[Any], name: str, arguments: Table, group: int) -> Script:
-    """What a declaration needs beyond the metadata's checks, if it has one of `DORMANT_IN_OLD_QUEUES`.
-
-    Raises 406 for a new queue with a key limit, if neither an argument nor a policy gives it a key.
-    """
+def _check_key_limits(script: Sequencer[Any], name: str, arguments: Table) -> Script:
+    """Raise 406 for a new queue with a key limit, if neither an argument nor a policy gives it a key."""
     node, vhost = script.session.node, script.session.vhost
     yield from await_metadata(script)
     if node.metadata.topology.queue(vhost, name) is not None:
         return
-    yield from _await_version(script, group)
     record = node.metadata.topology.preview_queue_record(vhost, name, encode_table(arguments))
-    if record is not None and node.has_version(METADATA_GROUP, Capability.FAIR_QUEUES):
+    if record is not None:
         check_limits_have_key(record, arguments)
-
-
-def _await_version(script: Sequencer[Any], group: int) -> Script:
-    """A new cluster or shard has the first version for a few ticks, in which a queue would count as an old one.
-
-    A rolling upgrade is not waited for. No signal tells of a new version.
-    """
-    node = script.session.node
-    ends_ms = node.now_ms() + VERSION_WAIT_MS_MAX
-    while node.now_ms() < ends_ms and (
-        not node.has_version(METADATA_GROUP, Capability.POLICIES)
-        or node.has_version(METADATA_GROUP, Capability.DORMANT_ARGUMENTS)
-        != node.has_version(group, Capability.DORMANT_ARGUMENTS)
-    ):
-        yield from script.next_tick()

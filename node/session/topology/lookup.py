@@ -157,10 +157,6 @@ def rejection_error(session: ClientSession, rejection: Rejection, name: str) -> 
             return PreconditionFailed(f"{queue} in use")
         case Rejection.NOT_EMPTY:
             return PreconditionFailed(f"{queue} not empty")
-        case Rejection.TOO_MANY_NAMES | Rejection.TOO_MANY_PUBLISHERS:
-            return PreconditionFailed(
-                f"{queue} takes no more names until all nodes run the newest release: use a name again"
-            )
         case Rejection.MIXED_GROUP:
             return PreconditionFailed(
                 f"{queue} has readers of this name that take turns by another rule: use another name"

@@ -4,9 +4,6 @@ A node routes by its own replica of the metadata, without a round trip, as long 
 nothing, it gets changes only with the next heartbeat. So the first clients wait for a read barrier of the metadata
 group, all for the same one. Logins and dead letters also wait here whenever the lease has lapsed. If there is no
 majority, that ends late, and until then clients try again and again.
-
-While nodes of an older release take part, a lease proves nothing. So a login that is about to be refused waits for
-another barrier first.
 """
 
 from collections.abc import Mapping
@@ -19,8 +16,6 @@ from node.session.worker import Worker
 
 LINGER_MS = 10_000
 """After the last client has left, the node stays subscribed to the metadata for so long: another may come soon."""
-WAIT_MS_MAX = 1000
-"""Without a majority no barrier passes. After this time, `await_latest` goes on with what the node knows."""
 
 
 class MetadataSync:
@@ -29,10 +24,8 @@ class MetadataSync:
     __slots__ = (
         "_is_current",
         "_last_needed_ms",
-        "_next_barrier_passed",
         "_node",
         "_sessions",
-        "_shared_barrier_worker",
         "_sync_worker",
         "_timers",
         "became_current",
@@ -46,35 +39,10 @@ class MetadataSync:
         self.timer_due_ms = NEVER_MS
         self._last_needed_ms = 0
         self._sync_worker, self.became_current = Worker(requests), Signal()
-        self._shared_barrier_worker, self._next_barrier_passed = (
-            Worker(requests),
-            Signal(),
-        )  # the barriers of `await_latest`
 
     def await_current(self, script: Task) -> Script:
         if not self.need():
             yield from script.wait(self.became_current)
-
-    def await_latest(self, script: Task) -> Script:
-        """Wait until every change is applied that any node has answered, but only for a while.
-
-        Anybody can cause a refused login, and a barrier takes a round of the cluster. So only one is in flight. Who
-        comes meanwhile waits for the next one, since the one in flight may be older than the change that it needs.
-        """
-        if self._node.lease_proves():
-            return
-        passed = self._next_barrier_passed
-        self._shared_barrier_worker.run(self._share_barriers)
-        yield from script.wait(passed, WAIT_MS_MAX)
-
-    def _share_barriers(self, task: Task) -> Script:
-        while True:
-            passed, self._next_barrier_passed = self._next_barrier_passed, Signal()
-            with suppress(NoReply):
-                yield from task.barrier()
-            passed.fire()
-            if not self._next_barrier_passed.waits:
-                return
 
     def need(self) -> bool:
         """Whether the metadata is current. Call this before you route: if it is not current, it soon will be."""

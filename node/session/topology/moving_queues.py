@@ -4,7 +4,7 @@ During a cutover, whatever would name the queue waits: publishes, requests, comm
 one of its holders is diverted (node/session/delivery/diversion.py). Invariant: from `stop_publishing` on, this node
 submits neither kind to the source, unless the cutover is aborted.
 
-A leader of release 1.0 moves a queue without a plan, and only if it drains. So then nothing is diverted.
+A cutover without a plan diverts nothing: release 1.0 has stored it, or a recovery has undone its switch.
 """
 
 from collections.abc import Callable, Generator, Iterable

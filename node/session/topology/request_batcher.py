@@ -8,7 +8,7 @@ This only chooses when batches leave. The commands keep their order, and a messa
 """
 
 from collections.abc import Callable, Generator
-from typing import Any, Concatenate, Final, ParamSpec
+from typing import Any, Concatenate, Final
 
 from cluster.cluster_time import TICK_MS
 from cluster.replication.origin import HELD_TICKS_MAX
@@ -26,8 +26,6 @@ ROUND_MS_MAX: Final = HELD_TICKS_MAX * TICK_MS
 LINGER_MS_MIN: Final = 2
 """Clients that were answered are awaited for half the time of their round: at least so long, and at most a tick."""
 
-Fields = ParamSpec("Fields")
-
 
 class RequestBatcher:
     """Attributes: is_batching: call `send_if_due` before each turn, and every few milliseconds."""
@@ -41,7 +39,7 @@ class RequestBatcher:
         self._returning_client_count = 0  # clients that were answered, and have not asked again
         self._sent_ms = self._due_ms = 0
 
-    def ask(
+    def ask[**Fields](
         self,
         script: Task,
         group: int,

@@ -61,7 +61,8 @@ class DeliveryTracer:
                 continue
             trace_flag = TraceFlag.unpack(packed)
             order = trace_flag.order(uid, place, step)
-            details = client_details(session) | {"consumer": tag, "attempt": attempt}
+            details = client_details(session)
+            details.update(consumer=tag, attempt=attempt)
             at_ms, span = max(self._node.cluster_ms(), ready_ms), span_of("wait", order, ready_ms)
             delivery.sent = TraceNote(
                 "delivered", at_ms, trace_flag.ids, *source[:2], details, (), order, span

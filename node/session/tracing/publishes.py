@@ -6,7 +6,6 @@ from typing import Final
 from cluster.token_bucket import TokenBucket
 from node.broker.queues.commands.tracing import TraceFlag, TraceFlags
 from node.broker.queues.observer import LossReportLimiter
-from node.broker.version import Capability
 from node.message import codec
 from node.message.ids import read_ids
 from node.message.records import destination_of, read_truncated
@@ -71,8 +70,6 @@ class PublishTracer(ControlLoop):
 
     def choose(self, session: ClientConnection, packed: list[bytes], plan: RoutePlan) -> TraceFlags:
         """Begin the timelines of those among the records that are to be traced."""
-        if not all(self._node.has_version(group, Capability.TRACING) for group in plan.groups):
-            return {}
         trace_flags = self._make_trace_flags(session.vhost, packed)
         for trace_flag in trace_flags.values():
             self._note(session, trace_flag, "published", client_details(session) | {"queues": len(plan.uids)})

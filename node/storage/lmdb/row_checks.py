@@ -6,7 +6,7 @@ from functools import cached_property, partial
 from itertools import count
 
 from node.storage.checksum import Buffer, matches
-from node.storage.environment import FORMAT, OLDER_FORMATS, SHARED_TABLES, is_later_format
+from node.storage.environment import FORMAT, OLDER_FORMAT, SHARED_TABLES, is_later_format
 from node.storage.errors import CorruptRow
 from node.storage.lmdb import meta_table, schema
 from node.storage.lmdb.decoder import Cell, Table
@@ -67,7 +67,7 @@ class RowChecks:
     def _has_older_format(self) -> bool:
         """Its meta rows have no checksums (migration.py)."""
         cell = self._find(b"meta", meta_table.FORMAT)
-        is_named = cell is not None and cell.inline.decode(errors="replace") in OLDER_FORMATS
+        is_named = cell is not None and cell.inline.decode(errors="replace") == OLDER_FORMAT
         return is_named and self._find(b"meta", b"groups") is None
 
     @cached_property

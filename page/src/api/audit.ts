@@ -35,12 +35,10 @@ export interface AuditPage {
   /** Newest first. A page can be short, or even empty, and still have a next one. */
   items: AuditRecord[];
   next: string | null;
-  /** false: a node still runs an older release. */
-  is_recording: boolean;
   /** false: older records are out of reach. */
   is_complete: boolean;
-  /** Whose records up to that time have made room. null: the broker's. A node of release 1.0 leaves it out. */
-  displaced?: { user: string | null; until_ms: number }[];
+  /** Whose records up to that time have made room. null: the broker's. */
+  displaced: { user: string | null; until_ms: number }[];
 }
 
 /** `page` is the `next` of the page before. */

@@ -64,15 +64,13 @@ export interface Cluster {
   replicas: number;
   failures_tolerated: number;
   last_backup_ms: number | null;
-  /** An older release has none. */
-  standby?: Site | null;
+  standby: Site | null;
   members: Member[];
   moves: Move[];
   /** The latest nodes that have left. */
   removed: { name: string }[];
-  /** An older release has neither. */
-  queue_moves?: QueueMove[];
-  why_no_moves?: string[];
+  queue_moves: QueueMove[];
+  why_no_moves: string[];
 }
 
 export function drain(name: string): Promise<void> {

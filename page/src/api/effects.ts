@@ -38,7 +38,7 @@ export interface Override extends Group {
   instead: PolicyFix | null;
 }
 
-/** Nodes before release 1.2 send only `warnings`. An import leaves out what is empty. */
+/** An import leaves out what is empty. */
 export interface Effects {
   warnings?: Warning[];
   changed?: SettingsChange[];

@@ -33,7 +33,7 @@ export interface NodeRow {
   name: string;
   running: boolean;
   uptime?: number;
-  /** The rate is in milliseconds a second. An older release has none. */
+  /** The rate is in milliseconds a second. */
   cpu_ms_details?: { rate: number };
   mem_used?: number;
   mem_limit?: number;
@@ -54,8 +54,8 @@ export interface Alarm {
   name: string;
   text: string;
   since_ms: number;
-  /** The nodes that are down, if that is its cause. An older release has none. */
-  down?: string[];
+  /** The nodes that are down, if that is its cause. */
+  down: string[];
 }
 
 export interface Shard {
@@ -68,8 +68,8 @@ export interface Shard {
 export interface Status {
   node: string;
   shards: Shard[];
-  /** Risks in how the cluster is set up. An older release has none. */
-  warnings?: { name: string; text: string }[];
+  /** Risks in how the cluster is set up. */
+  warnings: { name: string; text: string }[];
 }
 
 export interface ClusterOverview extends Overview {

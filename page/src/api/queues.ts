@@ -18,10 +18,10 @@ export interface Queue extends Latencies {
   arguments: Record<string, unknown>;
   /** The effective settings and their sources. Absent in lists. */
   settings: Record<string, QueueSetting>;
-  /** Its arguments without effect. Nodes before release 1.2 lack this and `hidden_policies`. */
-  ignored_arguments?: { name: string; value: unknown; reason: string }[];
+  /** Its arguments without effect. Absent in lists, as is `hidden_policies`. */
+  ignored_arguments: { name: string; value: unknown; reason: string }[];
   /** Those that match it, but rank below the one that applies. */
-  hidden_policies?: { source: "policy" | "operator_policy"; policy: string }[];
+  hidden_policies: { source: "policy" | "operator_policy"; policy: string }[];
   messages?: number;
   /** With the delayed ones, and those that it has yet to send to other queues. */
   messages_total?: number;
@@ -42,7 +42,7 @@ export interface Queue extends Latencies {
   leader: string | null;
   online: string[];
   members: string[];
-  /** Absent while it is down, or a node runs an older release. */
+  /** Absent while it is down. */
   books?: Books;
   waiting_dead_letters?: WaitingLetters;
   /** Those of the last five to ten minutes. */
@@ -148,14 +148,13 @@ export interface Consumer {
   messages_unacknowledged?: number;
   /** When its oldest unacked message was delivered, in ms since 1970; absent if it has none. */
   held_since_ms?: number;
-  /** These are absent if its node runs an older release. */
-  state?: "stuck" | "slow" | "healthy" | "idle";
-  state_reason?: string | null;
+  state: "stuck" | "slow" | "healthy" | "idle";
+  state_reason: string | null;
   beyond_end?: { offset: number; next_offset: number };
-  without_progress_ms?: number | null;
-  oldest_unacked_ms?: number | null;
-  ack_rate?: number;
-  client_name?: string | null;
+  without_progress_ms: number;
+  oldest_unacked_ms: number | null;
+  ack_rate: number;
+  client_name: string | null;
   channel_details: { connection_name: string; number: number; user: string; node: string };
 }
 

@@ -5,8 +5,8 @@ import type { Message } from "./messages";
 export interface TappedMessage extends Pick<Message, "payload" | "payload_encoding" | "payload_bytes" | "amqp10"> {
   published_at_ms: number;
   truncated: boolean;
-  /** Whether a queue or a subscriber has matched. null: its node runs an earlier release. */
-  routed: boolean | null;
+  /** Whether a queue or a subscriber has matched. */
+  routed: boolean;
   properties: { headers?: Record<string, unknown>; user_properties?: [string, string][] } & Record<string, unknown>;
   /** Of an exchange. */
   routing_key?: string;

@@ -7,13 +7,12 @@ const TONES = { stuck: "bad", slow: "warn", healthy: "", idle: "" };
 
 export function ConsumerState({ consumer }: { consumer: Consumer }) {
   const { state } = consumer;
-  if (state === undefined) return null;
   return <><span class={`badge ${TONES[state]}`}>{t.value.consumers.states[state]}</span> <small class="hint">{reasonOf(consumer)}</small></>;
 }
 
 export function reasonOf({ state_reason: reason, without_progress_ms: ms, beyond_end: beyond }: Consumer): string {
   if (beyond) return t.value.streams.beyondEnd(count(beyond.offset), count(beyond.next_offset));
-  return reason ? t.value.consumers.reasons[reason]?.(duration(ms ?? 0)) ?? reason : "";
+  return reason ? t.value.consumers.reasons[reason]?.(duration(ms)) ?? reason : "";
 }
 
 /** What its client calls itself, or else its address. */

@@ -55,11 +55,11 @@ function Row({ consumer }: { consumer: Consumer }) {
       </th>
       <td class="named" data-label={columns.queue}><QueueLink {...consumer.queue} /></td>
       <td class="named"><ConsumerState consumer={consumer} /></td>
-      <td class="n" data-label={texts.acks}>{consumer.ack_required && ackRate !== undefined ? formatRate(ackRate) : "–"}</td>
+      <td class="n" data-label={texts.acks}>{consumer.ack_required ? formatRate(ackRate) : "–"}</td>
       <td class="n" data-label={columns.unacked}>
         {count(consumer.messages_unacknowledged ?? 0)}{prefetch > 0 && <span class="hint" title={columns.prefetch}> / {count(prefetch)}</span>}
       </td>
-      <td class="n" data-label={columns.since}>{oldestMs == null ? "–" : duration(oldestMs)}</td>
+      <td class="n" data-label={columns.since}>{oldestMs === null ? "–" : duration(oldestMs)}</td>
     </tr>
   );
 }

@@ -103,10 +103,9 @@ def test_keys_of_uaa_have_pem_inside(document: object) -> None:
     assert read_keys(json.dumps(document).encode()) == [Key("k1", SIGNER.key.public_key(), ("RS256",))]
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("text", [PEM, SIGNER.key_set.decode()], ids=["pem", "set"])
-def test_file_of_keys_is_read_as_windows_saves_it(tmp_path: Path, text: str, encoding: str) -> None:
-    (tmp_path / "keys").write_text(text, encoding, newline="\r\n")
+def test_file_of_keys_is_read_as_windows_saves_it(tmp_path: Path, text: str) -> None:
+    (tmp_path / "keys").write_text(text, "utf-8-sig", newline="\r\n")
     assert [key.public for key in KeyFile(tmp_path / "keys").read()] == [SIGNER.key.public_key()]
 
 

@@ -4,6 +4,7 @@ import random
 
 from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
 
 CONFIGS = (
@@ -57,7 +58,7 @@ def random_log(driver: Driver, seed: int, steps: int = 400) -> None:
             commands.create_queue(0, uid, CONFIGS[uid - 1]),
             commands.settle(number, ranges),
             commands.requeue(number, ranges, failed=step % 2 == 0),
-            commands.get_one(step, number, number + 20, uid),
+            get_one(step, number, number + 20, uid),
             commands.discard(number + 20, [(1, 1)]),
             commands.detach(step, number),
             commands.close_session(step, number),

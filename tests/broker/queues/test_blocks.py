@@ -15,6 +15,7 @@ from node.broker.queues.commands import MessageAction, MessageRange, Parts, Queu
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import lane, refcounts
 from node.broker.version import Behaviour
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks, view
 from tests.sweeps import sweep
@@ -59,7 +60,7 @@ def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
     others = {
         commands.message_op(1, Q, action, value, selection) if selection else commands.tick(): 4,
         commands.dead_letters_done(Q, draw.randint(1, driver.index + 1)): 4,
-        commands.get_one(1, 1, 1, Q): 4,
+        get_one(1, 1, 1, Q): 4,
         commands.requeue(1, [(1, driver.index)], failed=False): 2,
         commands.change_queue(1, Q, driver.index, QueueConfig.decode(draw.choice(CONFIGS)).arguments): 2,
         commands.purge(1, Q): 0.3,
@@ -198,12 +199,12 @@ def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.Monkey
     driver = Driver()
     driver.queue(Q, config(x_delayed_retry_type="all", x_delayed_retry_min=40))
     for _ in range(5):
-        driver.run(enqueue([Q], 1), commands.get_one(1, 1, 1, Q))
+        driver.run(enqueue([Q], 1), get_one(1, 1, 1, Q))
     driver.run(commands.requeue(1, [(1, 5)], failed=True))
     driver.wait(100)
     driver.wait(100)
     assert (driver.machine.counts(Q)[0], driver.machine.waiting(Q)[0]) == (3, 2)
-    driver.run(commands.get_one(1, 1, 1, Q))
+    driver.run(get_one(1, 1, 1, Q))
     driver.wait(1)
     assert (driver.machine.counts(Q)[0], driver.machine.waiting(Q)[0]) == (3, 1)
 

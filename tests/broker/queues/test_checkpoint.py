@@ -8,6 +8,7 @@ import pytest
 
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue_with
 from tests.broker.queues.random_log import random_log
 from tests.broker.queues.whole_state import state_bytes
@@ -21,7 +22,7 @@ def test_moving_queue_rewrites_only_its_ends() -> None:
         driver.publish(1)
     assert len(driver.machine.checkpoint(full=False)) == 2 + 8  # 2000 runs of 256 a chunk
     driver.publish(1)
-    driver.run(commands.get_one(0, 1, 1, 7))
+    driver.run(get_one(0, 1, 1, 7))
     rows = driver.machine.checkpoint(full=False)
     # The header, the chunks at head and tail, the holder and what it holds.
     assert len(rows) == 5

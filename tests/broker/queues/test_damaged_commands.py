@@ -36,6 +36,7 @@ from node.broker.queues.replay import commands as replay
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import commands as streams
 from node.message.ids import MessageIds
+from tests.broker.old_commands import get_one, list_sessions
 from tests.broker.queues.copying import seal_queue, small_copy
 from tests.broker.queues.driver import (
     HEADER_BYTES,
@@ -61,7 +62,7 @@ VALID = [
     commands.requeue(1, [(1, 2)], failed=True),
     commands.discard(1, [(3, 3)]),
     commands.drop(1, [(3, 3)], is_expired=True),
-    commands.get_one(REQUEST_ID, 1, 9, 7),
+    get_one(REQUEST_ID, 1, 9, 7),
     commands.close_session(REQUEST_ID, 1),
     commands.tick(),
     enqueue([7, 8], 3, packed(3, 2)),
@@ -110,7 +111,7 @@ VALID = [
     mqtt.attach_session(REQUEST_ID, 1, 1, 7, 5, window=2),
     mqtt.end_connection(REQUEST_ID, 1, 1, has_will=True, expiry_s=1, first_unsent=2),
     mqtt.delete_session(REQUEST_ID, 5, "c"),
-    mqtt.list_sessions(REQUEST_ID, 0, "b", 3),
+    list_sessions(REQUEST_ID, 0, "b", 3),
     mqtt.receive_qos2(REQUEST_ID, 1, 1, 1, [4, 5]),
     mqtt.forget_received(REQUEST_ID, 1, 1, [4]),
     mqtt.release_qos2(REQUEST_ID, 1, 1, 5, [(1, 1), (2, 2)]),
@@ -204,7 +205,7 @@ def busy_driver() -> Driver:
     driver.run(commands.discard(1, [(1, 1)]))
     driver.attach(1, prefetch=5)
     driver.run(commands.settle(1, [(2, 3)]))
-    driver.run(commands.get_one(0, 1, 9, 7))
+    driver.run(get_one(0, 1, 9, 7))
     driver.queue(2, config(x_queue_type="stream", x_max_age="1s", x_max_length_bytes=90))
     driver.publish(3, 2)
     return driver

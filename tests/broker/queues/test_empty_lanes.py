@@ -12,6 +12,7 @@ from node.broker.queues.ordering.returned_index import ReturnedIndex
 from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import Driver, config, enqueue_with, records_of
 from tests.broker.queues.whole_state import state_bytes
 
@@ -58,7 +59,7 @@ def lane_count(driver: Driver) -> int:
 
 def get_all(driver: Driver) -> None:
     for _ in range(COUNT):
-        driver.run(commands.get_one(1, WORKER, WORKER, Q))
+        driver.run(get_one(1, WORKER, WORKER, Q))
 
 
 WAYS: dict[str, Callable[[Driver], object]] = {

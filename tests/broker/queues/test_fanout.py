@@ -22,6 +22,7 @@ from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.id_pool import PAGE_KEY_PREFIX
 from node.sizes import Holder, Sizes
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
 from tests.broker.queues.whole_state import state_bytes, unbalanced
 from tests.counting import counted
@@ -109,7 +110,7 @@ def _other(rng: random.Random) -> Parts:
         commands.requeue(number, [(1, 1000)], failed=True),
         commands.set_read_ahead(number, 4),
         commands.resize_window(number, rng.choice((0, 2, 2**64 - 1))),
-        commands.get_one(0, number, 200 + uid, uid),
+        get_one(0, number, 200 + uid, uid),
         commands.purge(0, uid),
         commands.pause_queue(0, uid, is_paused=rng.random() < 0.2, by="ann"),
     ]

@@ -15,6 +15,7 @@ from node.broker.queues.state import timer_heap
 from node.message import codec
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import (
     CONFIG,
     HEADER_BYTES,
@@ -143,16 +144,16 @@ def test_get_refuses_the_id_of_a_consumer(driver: Driver) -> None:
     driver.queue(8)
     driver.publish(2, 8)
     driver.attach(1)
-    driver.run(commands.get_one(0, 1, 50, 8))
-    assert replies(driver.run(commands.get_one(REQUEST_ID, 1, 1, 7))) == [Rejection.DUPLICATE]
-    assert replies(driver.run(commands.get_one(REQUEST_ID, 1, 50, 7))) == [Rejection.DUPLICATE]
+    driver.run(get_one(0, 1, 50, 8))
+    assert replies(driver.run(get_one(REQUEST_ID, 1, 1, 7))) == [Rejection.DUPLICATE]
+    assert replies(driver.run(get_one(REQUEST_ID, 1, 50, 7))) == [Rejection.DUPLICATE]
     assert replies(driver.attach(50)) == [Rejection.DUPLICATE]
 
 
 def test_commands_on_a_missing_queue_are_refused(driver: Driver) -> None:
     """Expected outcomes are values."""
     missing = [
-        commands.get_one(REQUEST_ID, 1, 1, 99),
+        get_one(REQUEST_ID, 1, 1, 99),
         commands.purge(REQUEST_ID, 99),
         commands.delete_queue(REQUEST_ID, 99, if_unused=False, if_empty=False),
         commands.attach(REQUEST_ID, 1, 1, 99, prefetch=0, no_ack=False, exclusive=False, priority=0),
@@ -179,7 +180,7 @@ def test_timers_of_a_moving_queue_are_bounded(monkeypatch: pytest.MonkeyPatch) -
     driver.queue(7, settings)
     for uid in range(100, 130):
         driver.publish(1)
-        driver.run(commands.get_one(REQUEST_ID, 1, 50, 7))
+        driver.run(get_one(REQUEST_ID, 1, 50, 7))
         driver.run(commands.settle(50, [(1, 1)]))
         driver.queue(uid, settings)
         driver.run(commands.delete_queue(REQUEST_ID, uid, if_unused=False, if_empty=False))

@@ -19,6 +19,7 @@ from node.broker.queues.removal import Removal
 from node.broker.queues.state import consumer, lane
 from node.broker.queues.state.consumer import read_ahead_count
 from node.broker.version import NEWEST
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import HEADER_BYTES, NODES, REQUEST_ID, Driver, enqueue
 from tests.broker.queues.replicas import work_of
 from tests.broker.queues.whole_state import state_bytes
@@ -258,9 +259,7 @@ class QueueRules(RuleBasedStateMachine):
         self.drain()
         if uid in self.model.ready and not self.model.ready[uid] and self.ahead(uid):
             return  # the answer would wait until a consumer returns its read-ahead
-        (value,) = self.send(
-            commands.get_one(REQUEST_ID, session, consumer, uid), origin=origin, getting=True
-        )
+        (value,) = self.send(get_one(REQUEST_ID, session, consumer, uid), origin=origin, getting=True)
         if uid not in self.model.ready:
             assert value is Rejection.NO_QUEUE
         elif subscription and (subscription.attached or subscription.uid != uid):

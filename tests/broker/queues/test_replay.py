@@ -13,6 +13,7 @@ from node.broker.queues.replay import feeding
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.broker.queues.state import history
 from node.broker.version import NEWEST, Behaviour
+from tests.broker.old_commands import get_one
 from tests.broker.queues.driver import config, enqueue_with
 from tests.broker.queues.replicas import START_MS, Replicas
 from tests.sweeps import sweep
@@ -407,9 +408,9 @@ def test_replay_serves_basic_get_unless_paused():
     scene.publish()
     scene.do(commands.pause_queue(9, UID, is_paused=True, by=""))
     scene.replay()
-    assert scene.do(commands.get_one(9, 9, 9, UID)) is None
+    assert scene.do(get_one(9, 9, 9, UID)) is None
     scene.do(commands.pause_queue(9, UID, is_paused=False, by=""))
-    assert [scene.do(commands.get_one(9, 9, 9, UID)).remaining for _ in range(3)] == [2, 1, 0]
+    assert [scene.do(get_one(9, 9, 9, UID)).remaining for _ in range(3)] == [2, 1, 0]
     assert scene.drain() == [0, 1, 2]
 
 
@@ -477,7 +478,7 @@ def test_random_replays_deliver_what_was_acked_in_their_periods(seed):
         elif chance < 0.2:
             scene.note(scene.wait(rng.randrange(1500)))
         elif chance < 0.25:
-            scene.do(commands.get_one(9, 9, 9, UID))
+            scene.do(get_one(9, 9, 9, UID))
         elif chance < 0.32:
             since, until = sorted([rng.randrange(0, scene.now_ms - START_MS + 2000, 1000) for _ in range(2)])
             if (count := scene.replay(since, until)) != Rejection.IN_USE:

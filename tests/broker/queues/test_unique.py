@@ -19,6 +19,7 @@ from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import RETURNS
 from node.broker.version import Behaviour
+from tests.broker.old_commands import get_one
 from tests.broker.queues.copying import copy_of
 from tests.broker.queues.driver import HEADER_BYTES, replies
 from tests.broker.queues.unique_shard import FIRST, HEADER, ONE_FITS, UID, Shard, jobs
@@ -203,7 +204,7 @@ BY_ID = {"x_order_by": f"header:{HEADER}"}
 def test_a_job_that_runs_can_be_queued_once_more(way, more):
     shard = Shard(**UNTIL_DELIVERED, **more)
     shard.run(jobs("aa"))
-    shard.run(shard.held(()) if way == "consume" else commands.get_one(1, 1, 1, UID), jobs("aa"))
+    shard.run(shard.held(()) if way == "consume" else get_one(1, 1, 1, UID), jobs("aa"))
     assert (shard.ids(), shard.dropped, shard.machine.unique_id_count(UID)) == ("aa", 2, 1)
     shard.checkpoint()
     assert shard.restored().unique_id_count(UID) == 1
@@ -258,8 +259,8 @@ def test_no_search_passes_the_jobs_that_run():
 @pytest.mark.parametrize("before", [{}, {"x_message_deduplication": False}], ids=["acked", "not unique"])
 def test_a_change_frees_the_ids_of_the_jobs_that_were_delivered(before):
     shard = Shard(**before)
-    shard.run(jobs("abcd"), commands.get_one(1, 1, 1, UID), commands.get_one(1, 1, 1, UID))
-    shard.run(commands.get_one(1, 1, 1, UID), commands.requeue(1, FIRST, failed=True))
+    shard.run(jobs("abcd"), get_one(1, 1, 1, UID), get_one(1, 1, 1, UID))
+    shard.run(get_one(1, 1, 1, UID), commands.requeue(1, FIRST, failed=True))
     shard.run(commands.requeue(1, [(2, 2)], failed=True, due_ms=shard.ts + 500))
     shard.change(x_message_deduplication=True, **UNTIL_DELIVERED)
     while shard.state.backfill_pending[1]:

@@ -6,9 +6,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import allows
-from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
 from node.broker.topics.filter_lists import LIST_SIZE_MAX, FilterEntry, FilterListRule, format_list
-from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
 
@@ -70,6 +68,5 @@ def test_an_invalid_list_is_refused(filters: str, cause: str) -> None:
         changes.set_topic_permission(0, "ann", "/", "amq.topic", pattern, "")
 
 
-def test_earlier_releases_get_no_list_and_would_allow_nothing() -> None:
-    assert version_of_topic_pattern("(*MQTT) a", "ann", "/") is Behaviour.RELEASE_0_5
+def test_list_that_is_read_as_a_regular_expression_allows_nothing() -> None:
     assert not allows("(*MQTT) a|.*", "a")

@@ -5,7 +5,7 @@ from dataclasses import replace
 from cluster.membership.reconfiguration import Reconfiguration
 from cluster.replication.envelope import Health
 from cluster.roster import Placement, Roster
-from tests.cluster.multiraft.hosts import GROUP, Cluster, with_leader
+from tests.cluster.multiraft.hosts import GROUP, Cluster, with_leader, with_learners
 
 
 def with_voters(roster: Roster, leader: int, *others: int) -> Roster:
@@ -19,13 +19,16 @@ def test_a_plan_that_lacks_a_granted_vote_demotes_nobody() -> None:
     host = cluster.hosts[leader]
     group, transfers = host.groups[GROUP], host.balancer.transfers
     roster = with_voters(host.roster, leader, transfers.successors(group)[0])
+    voters = group.configuration.voters
     Reconfiguration(leader, {GROUP: group}, host.health.detector, transfers).tick(roster, host.clock.now_ms)
-    assert not group.raft.is_reconfiguring
+    cluster.world.wake(cluster.world.nodes[leader])
+    cluster.world.run(until_ms=cluster.world.now_ms + 200)
+    assert group.configuration.voters == voters
 
 
 def test_a_planner_whose_replicas_may_be_behind_withdraws_no_planned_vote() -> None:
     """The node that was to get the vote is down. With its leases, the planner knows that it never got it."""
-    cluster = Cluster(seed=1, nodes=4)
+    cluster = with_learners(Cluster(seed=1, nodes=4))
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     configuration = cluster.hosts[1].groups[GROUP].configuration
     (planned,), (first, second, _) = configuration.learners, configuration.voters

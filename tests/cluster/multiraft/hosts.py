@@ -203,7 +203,14 @@ class CountingMachine(StateMachine):
         pass
 
 
+def with_learners(cluster: Cluster) -> Cluster:
+    """No placement is carried out, so each node keeps the replicas that a new cluster begins with."""
+    for host in cluster.hosts.values():
+        host.membership.tick = lambda _now_ms: None  # type: ignore[assignment, method-assign]
+    return cluster
+
+
 def with_leader() -> tuple[Cluster, int]:
-    cluster = Cluster(seed=1, nodes=4)
+    cluster = with_learners(Cluster(seed=1, nodes=4))
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     return cluster, cluster.hosts[1].groups[GROUP].leader

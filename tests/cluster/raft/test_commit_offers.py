@@ -3,8 +3,7 @@
 import pytest
 
 from cluster.raft.membership import Operation
-from cluster.raft.rpc import AppendReply, Heartbeat, HeartbeatReply
-from tests.cluster.raft.network import Network
+from cluster.raft.rpc import Heartbeat, HeartbeatReply
 from tests.cluster.raft.staging import exchange, proposed
 
 
@@ -52,20 +51,6 @@ def test_no_offer_during_a_change_of_members() -> None:
     assert group[1].change((Operation.ADD_VOTER, 4))
     group.settle()
     assert group[2].raft.commit == 1
-
-
-def test_older_release_gets_the_notice_instead() -> None:
-    def as_older_release(messages: list[object]) -> None:
-        for message in messages:
-            if isinstance(message, AppendReply):
-                message.takes_offers = False
-            assert not getattr(message, "commit_offer", 0)
-
-    group = Network(3)
-    group.watch = as_older_release  # type: ignore[assignment]
-    group.elect(1).propose(b"x")
-    group.settle()
-    assert group[2].data == [b"x"]
 
 
 def test_read_at_the_leader_waits_for_what_a_follower_has_committed() -> None:

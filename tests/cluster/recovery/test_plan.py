@@ -112,7 +112,7 @@ def test_second_run_has_the_same_plan_and_spares_a_new_member_of_a_lost_name() -
             "n2 n3",
             [replica(1, version=version.RELEASE_0_4 - 1)],
             (),
-            "not all of its nodes ever ran this release",
+            "its data are older than release 0.4",
         ),
     ],
 )

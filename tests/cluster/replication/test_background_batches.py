@@ -3,7 +3,6 @@
 import pytest
 
 from cluster.multiraft.host import Host
-from cluster.replication.version import RELEASE_0_4
 from tests.cluster.multiraft.hosts import Cluster
 
 GROUP = 1
@@ -13,12 +12,11 @@ ACK, MESSAGE = 1, 2
 class Scene:
     """A leader and a follower, driven by hand from the moment that the follower has sent a background batch."""
 
-    def __init__(self, version: int = RELEASE_0_4) -> None:
+    def __init__(self) -> None:
         self.cluster = cluster = Cluster(1)
         cluster.world.run(until_ms=cluster.world.now_ms + 5000)
         hosts = sorted(cluster.hosts.values(), key=lambda host: host.groups[GROUP].leads)
         self.follower, self.leader = hosts[0], hosts[-1]
-        self.follower.groups[GROUP].machine.version = version
         self._last_index = self.leader.groups[GROUP].raft.last_index
         self.follower.directory.submit_background(GROUP, (ACK.to_bytes(8, "big"),))
         self.turn(self.follower)
@@ -82,7 +80,3 @@ def test_it_is_neither_load_nor_a_sample_of_latency() -> None:
     assert group.pipeline.pending
     assert not group.pipeline.is_busy
     assert not group.answers.until
-
-
-def test_an_older_group_gets_an_ordinary_batch() -> None:
-    assert Scene(RELEASE_0_4 - 1).proposed() == 1

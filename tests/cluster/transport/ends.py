@@ -54,7 +54,6 @@ class End:
         cluster: str,
         *,
         secret: bytes = SECRET,
-        former_secret: bytes = b"",
         on_query: QueryHandler = ignore_query,
     ) -> None:
         self.received: list[Envelope] = []
@@ -64,7 +63,7 @@ class End:
             lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
             lambda peer, refused: self.downs.append((peer, refused)),
         )
-        identity = LocalIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
+        identity = LocalIdentity(cluster, node, boot, secret=secret)
         self.network = Network(
             identity, ("127.0.0.1", port), peers, self.received.append, events, on_query=on_query
         )

@@ -48,7 +48,7 @@ ENTRIES = (Entry(5, 3, 1, 1 << 41, b"\x00" * 1000), Entry(6, 3, 0, (1 << 41) + 1
 MESSAGES: list[rpc.RaftMessage] = [
     rpc.AppendEntries(1, 2, 3, 4, 2, 1, ENTRIES, quiet=True, commit_offer=6),
     rpc.AppendEntries(1, 2, 3, 0, 0, 0),
-    rpc.AppendReply(1, 2, 3, 4, takes_offers=False),
+    rpc.AppendReply(1, 2, 3, 4),
     rpc.AppendReply(1, 2, 3, 4, rejected=True, hint_index=2, hint_term=1, lazy=True, recovering=True),
     rpc.Heartbeat(1, 2, 3, 4, 5),
     rpc.HeartbeatReply(1, 2, 3, 5),

@@ -9,7 +9,6 @@ import pytest
 from cluster.raft import rpc
 from cluster.replication.envelope import Envelope, Flows, PeerMessage, StoredBytes
 from cluster.transport.codec import from_bytes, serialize, to_bytes
-from cluster.transport.legacy import notes
 from cluster.transport.send_queue import BULK_MESSAGE_TYPES, merge, split_by_lane
 from tests.cluster.transport.samples import ENTRIES, MESSAGES, PEER_MESSAGES, full_envelope
 
@@ -56,15 +55,13 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None
 
 
-def test_replacements_of_the_notes_are_read(monkeypatch) -> None:
-    """The next release may send them."""
-    sent = [each for each in PEER_MESSAGES if type(each) in notes.ENCODERS]
-    sent.append(StoredBytes(4, Counter({"/": 1 << 40, "\u00e4": 1})))
-    envelope = Envelope(1, 77, 78, peer_messages=sent)
-    as_notes = to_bytes(envelope)
-    monkeypatch.setattr(notes, "ENCODERS", {})
-    assert serialize(envelope) != as_notes
-    assert from_bytes(serialize(envelope), sender=1, boot=77, receiver=2).peer_messages == sent
+def test_stored_bytes_of_a_vhost_with_stray_bytes_arrive() -> None:
+    sizes = Counter({"/": 1 << 40, "\u00e4": 1, "\udc80": 2})
+    (stored,) = sent(Envelope(1, 77, 78, peer_messages=[StoredBytes(4, sizes)])).peer_messages
+    assert [stored.by_vhost[name] for name in (*sizes, "other")] == [1 << 40, 1, 2, 0]
+
+
+def test_row_of_another_width_is_refused() -> None:
     with pytest.raises(ValueError, match="a malformed row of flows"):
         from_bytes(
             serialize(Envelope(1, 77, 78, peer_messages=[Flows(4, ((5,),))])), sender=1, boot=77, receiver=2

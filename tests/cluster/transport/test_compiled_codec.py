@@ -11,8 +11,6 @@ from cluster.replication.checksums import ChecksumReport
 from cluster.replication.envelope import (
     Batch,
     Beat,
-    ColocatedBytes,
-    DiskReport,
     Envelope,
     Expect,
     Health,
@@ -24,7 +22,7 @@ from cluster.replication.envelope import (
     RelayStatus,
     RepairReply,
     SnapshotPart,
-    UnreadReport,
+    StoredBytes,
 )
 from cluster.transport.codec import compiled_codec, parse, serialize
 from cluster.types import Configuration, Entry, SnapshotMeta
@@ -56,12 +54,10 @@ STATUSES = st.builds(
 WITHOUT_SHAPE = (
     SnapshotPart,
     ChecksumReport,
-    UnreadReport,
     PublishLimit,
     QueueHolds,
-    ColocatedBytes,
-    DiskReport,
     RepairReply,
+    StoredBytes,
 )
 ENVELOPES = st.builds(
     Envelope,

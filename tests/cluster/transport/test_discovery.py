@@ -8,9 +8,8 @@ import pytest
 
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.replication.envelope import Envelope
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR, OLDER_RELEASE_TEXT
 from cluster.transport.discovery import Discovery
-from cluster.transport.handshake import OLDER_RELEASE_TEXT
 from cluster.transport.hello import SERVICE, STREAM_METHOD
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
@@ -127,7 +126,7 @@ def test_program_that_is_older_than_the_cluster_gets_no_link() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         refusals: list[tuple[int, int]] = []
         events = ConnectionEvents(QUIET.up, QUIET.down, lambda node, mark: refusals.append((node, mark)))
-        member = replace(identity(1, remembers=77), version=FIRST + 1, reached=lambda: FIRST + 1)
+        member = replace(identity(1, remembers=77), version=FLOOR + 1, reached=lambda: FLOOR + 1)
         newer = Network(member, here, {2: there}, lambda _: None, QUIET)
         older = Network(identity(2, mark=76), there, {1: here}, lambda _: None, events)
         await newer.start()

@@ -10,11 +10,10 @@ from google.protobuf.message import DecodeError
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.replication.envelope import Batch, Envelope
+from cluster.replication.envelope import Batch, Envelope, RecordsReply
 from cluster.transport.codec import from_bytes, to_bytes
 from cluster.transport.frames import join, split
 from cluster.transport.hello import BULK, CONTROL, LocalIdentity, hello_frame
-from cluster.transport.legacy import notes
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
 from tests.cluster.transport.ends import End
@@ -104,7 +103,7 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         b"frame",
         b"",
         b"frame",
-        *[notes.encode(each)[1] for each in PEER_MESSAGES if type(each) in notes.ENCODERS],
+        *[each.payload for each in PEER_MESSAGES if type(each) is RecordsReply],
         b"\x00" * 1000,
         b"",
         b"\x00" * 1000,

@@ -13,11 +13,11 @@ from grpc.aio._call import StreamStreamCall
 from cluster.membership import roster_changes
 from cluster.membership.bootstrap import BootstrapRecord
 from cluster.replication.envelope import Envelope
-from cluster.replication.version import FIRST
+from cluster.replication.version import FLOOR, OLDER_RELEASE_TEXT
 from cluster.roster import LeaveReason, Profile
 from cluster.transport import resolver, servicer
 from cluster.transport.authentication import PROOF_KEY
-from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
+from cluster.transport.join import JoinReply
 from cluster.transport.seeds import NO_ANSWER_TEXT, Seed, Seeds
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import lose_headers
@@ -62,7 +62,7 @@ def test_inquiry_changes_nothing_and_admission_gives_an_id(has_tls: bool, tmp_pa
     [
         ({"secret": b"another secret"}, "n2", "c1", "has another cluster_secret"),
         ({"cluster_name": "other"}, "n2", "c1", "it has the cluster_name 'other', the cluster has 'c'"),
-        ({"version": FIRST}, "n2", "c1", "it runs an older Warren"),
+        ({"version": FLOOR}, "n2", "c1", "it runs an older Warren"),
         ({}, "n2", "c2", "another cluster of the same name"),
         ({}, "n1", "c1", "another node of the name 'n1' is running"),
     ],
@@ -70,8 +70,8 @@ def test_inquiry_changes_nothing_and_admission_gives_an_id(has_tls: bool, tmp_pa
 def test_refused_node_gets_the_reason(fields: dict[str, Any], name: str, cluster: str, reason: str) -> None:
     async def run() -> None:
         ports = free_ports(2)
-        member = Member(1, FIRST_ROSTER, ports, version=FIRST + 1, reached=lambda: FIRST + 1)
-        seeds = Seeds(joiner(**{"version": FIRST + 1, **fields}))
+        member = Member(1, FIRST_ROSTER, ports, version=FLOOR + 1, reached=lambda: FLOOR + 1)
+        seeds = Seeds(joiner(**{"version": FLOOR + 1, **fields}))
         async with running(member):
             reply = await seeds.request_admission(
                 Seed(HOST, ports[0], HOST), replace(PROFILE, name=name), cluster
@@ -91,7 +91,7 @@ def test_older_release_is_named_as_such(are_headers_lost: bool, monkeypatch: pyt
         async with running(Member(1, FIRST_ROSTER, ports)):
             seeds = Seeds(joiner())
             for _ in range(10):  # the end of the call races with the hello
-                assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [JOIN_UNSUPPORTED_TEXT]
+                assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [OLDER_RELEASE_TEXT]
 
     async def trailers_of_older_release(call: StreamStreamCall) -> grpc.aio.Metadata:
         trailers = await trailers_as_sent(call)

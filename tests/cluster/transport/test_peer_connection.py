@@ -7,6 +7,7 @@ import pytest
 
 from cluster.raft.rpc import AppendEntries, Heartbeat
 from cluster.replication.envelope import Envelope
+from cluster.replication.version import FLOOR
 from cluster.transport import codec
 from cluster.transport.authentication import (
     ANSWER_KEY,
@@ -47,7 +48,7 @@ class Peer:
         await context.read()
         self.streams += 1
         number = self.streams
-        await context.write(pb.HelloReply(node=2, boot=number // 3 + 1, rejection=""))
+        await context.write(pb.HelloReply(node=2, boot=number // 3 + 1, version=FLOOR))
         await asyncio.sleep(0.1)
         if number <= 2 and self.status is not None:
             await context.abort(self.status, "enough")

@@ -7,12 +7,11 @@ from contextlib import closing
 
 import pytest
 
-from cluster.raft.rpc import AppendEntries, Heartbeat
+from cluster.raft.rpc import AppendEntries
 from cluster.replication.envelope import Batch, Envelope
-from cluster.replication.version import RELEASE_0_5, RELEASE_1_0, RELEASE_1_2
 from cluster.transport import pieces
 from cluster.transport.codec import to_bytes, to_frame
-from cluster.transport.frames import ANNOUNCEMENT_TAG, PIECE_TAG, join
+from cluster.transport.frames import join
 from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
@@ -33,8 +32,8 @@ def _envelope(*payloads: bytes) -> Envelope:
     return Envelope(1, 11, 22, [(1, AppendEntries(1, 2, 1, 0, 0, 0, entries))], [Batch(2, b"small")])
 
 
-def _messages(envelope: Envelope, version: int = RELEASE_1_2) -> list[bytes]:
-    return list(to_messages(envelope, bulk_bytes(envelope), version) or [to_bytes(envelope)])
+def _messages(envelope: Envelope) -> list[bytes]:
+    return list(to_messages(envelope, bulk_bytes(envelope)) or [to_bytes(envelope)])
 
 
 async def _assemble(messages: list[bytes]) -> Envelope:
@@ -46,12 +45,17 @@ async def _assemble(messages: list[bytes]) -> Envelope:
     return assembly.envelope(sender=1, boot=11, receiver=2)
 
 
-async def _carry(envelopes: list[Envelope], version: int, received: list[Envelope]) -> None:
+async def _begin(assembly: Reassembly) -> None:
+    for message in _messages(_envelope(LARGE))[:2]:
+        await assembly.add(message)
+
+
+async def _carry(envelopes: list[Envelope], received: list[Envelope]) -> None:
     ports = free_ports(2)
     events = ConnectionEvents(lambda *_: None, lambda *_: None)
     one, two = [
         Network(
-            LocalIdentity("c", node, 11 * node, secret=SECRET, version=version),
+            LocalIdentity("c", node, 11 * node, secret=SECRET),
             ("127.0.0.1", ports[node - 1]),
             {3 - node: ("127.0.0.1", ports[2 - node])},
             received.append,
@@ -71,16 +75,11 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
 
 
 @pytest.mark.usefixtures("_each_api")
-@pytest.mark.parametrize("version", [RELEASE_0_5, RELEASE_1_0, RELEASE_1_2])
-def test_envelopes_arrive_whole_and_in_order(version: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer gets only the frames that its release knows."""
-    added, add = [], Reassembly.add
-    monkeypatch.setattr(Reassembly, "add", lambda self, raw: (added.append(raw[:1]), add(self, raw))[1])
+def test_envelopes_arrive_whole_and_in_order() -> None:
     payloads = [(LARGE, b"", LARGE[1:]), (b"between",), (LARGE[2:], MEDIUM, b"last"), (MEDIUM,)]
     received: list[Envelope] = []
-    asyncio.run(_carry([_envelope(*each) for each in payloads], version, received))
+    asyncio.run(_carry([_envelope(*each) for each in payloads], received))
     assert received == [_envelope(*each) for each in payloads]
-    assert added[:1] == {RELEASE_0_5: [], RELEASE_1_0: [PIECE_TAG], RELEASE_1_2: [ANNOUNCEMENT_TAG]}[version]
 
 
 def test_payload_of_one_piece_is_copied_by_neither_end() -> None:
@@ -119,25 +118,11 @@ def test_large_payload_is_copied_once_between_two_nodes() -> None:
     payload = bytes(30 << 20)
     tracemalloc.start()
     try:
-        asyncio.run(_carry([_envelope(payload)], RELEASE_1_2, []))
+        asyncio.run(_carry([_envelope(payload)], []))
         peak_bytes = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()
     assert peak_bytes < 1.5 * len(payload)
-
-
-@pytest.mark.parametrize("fault", ["lacks a piece", "has one twice", "is too large", "has no place"])
-def test_pieces_that_do_not_add_up_are_refused(fault: str) -> None:
-    frames = _messages(_envelope(LARGE), RELEASE_1_0)
-    assert asyncio.run(_assemble(frames)) == _envelope(LARGE)
-    wrong = {
-        "lacks a piece": frames[1:],
-        "has one twice": [frames[0], *frames],
-        "is too large": [join(pb.Frame(piece=pb.Piece(size=1 << 31)), [b"x"]), frames[-1]],
-        "has no place": [*frames[:-1], to_bytes(Envelope(1, 11, 22, [(1, Heartbeat(1, 2, 1, 1))]))],
-    }
-    with pytest.raises(ValueError, match="piece"):
-        asyncio.run(_assemble(wrong[fault]))
 
 
 def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room(
@@ -178,7 +163,7 @@ def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def begin_two() -> None:
         for _ in range(2):
-            await Reassembly(admission).add(_messages(_envelope(LARGE), RELEASE_1_0)[0])
+            await _begin(Reassembly(admission))
 
     asyncio.run(begin_two())
     assert len(admission.admitted) == 2
@@ -187,5 +172,5 @@ def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_stalled_disk_stops_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pieces, "ADMISSION_WAIT_S_MAX", 0.01)
     assembly = Reassembly(Admission(lambda: 0))
-    asyncio.run(assembly.add(_messages(_envelope(LARGE), RELEASE_1_0)[0]))
+    asyncio.run(_begin(assembly))
     assert assembly.size_bytes == len(LARGE)

@@ -197,25 +197,6 @@ def test_nodes_with_different_secrets_say_what_to_do(caplog: pytest.LogCaptureFi
     assert sum("rejected an unauthenticated peer at" in text for text in caplog.messages) == 2
 
 
-def test_a_node_talks_to_one_that_counts_the_byte_order_mark_of_the_secret() -> None:
-    """Both directions, as in a rolling upgrade from a release that read the file of the secret so."""
-
-    async def run() -> None:
-        ports, former = free_ports(2), b"\xef\xbb\xbf" + SECRET
-        new = End(1, {2: ("127.0.0.1", ports[1])}, ports[0], 11, "c", former_secret=former)
-        old = End(2, {1: ("127.0.0.1", ports[0])}, ports[1], 22, "c", secret=former)
-        await new.network.start()
-        await old.network.start()
-        try:
-            await until(lambda: bool(new.ups and old.ups))
-            assert (new.ups, old.ups) == ([(2, 22)], [(1, 11)])
-        finally:
-            await new.network.close()
-            await old.network.close()
-
-    asyncio.run(run())
-
-
 def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
     caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,7 +3,7 @@
 from abc import abstractmethod
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 from node.core import NodeCore
 from node.runtime.protocols import PROTOCOLS, session_factory_of
@@ -11,8 +11,6 @@ from node.session.clients.client import ClientSession
 from tests.contract.random_requests import cluster as c
 from tests.sim.checks.history import Violation
 from tests.sim.sockets import SimSocket
-
-T = TypeVar("T")
 
 LOGINS = (
     *[(c.WRITER, c.PASSWORD)] * 6,
@@ -123,7 +121,7 @@ class RandomClient(SimSocket):
         """Whether all that its user may do has been possible all the time."""
         return self.user in (c.WRITER, c.READER) and not self.cluster.has_refused_all
 
-    def pick(self, usual: Sequence[T], odd: Sequence[T] = ()) -> T:
+    def pick[T](self, usual: Sequence[T], odd: Sequence[T] = ()) -> T:
         """`odd` are the choices that are likely to be refused."""
         return self.rng.choice(odd if odd and self.is_odd() else usual)
 

@@ -98,7 +98,7 @@ class LateCluster(SimCluster):
         nodes = rng.choices((1, 2, 3), (90, 6, 4))[0]
         if nodes == 1:
             limits.election_ticks, limits.heartbeat_ticks = 3, 1
-        version = rng.choices((NEWEST, Behaviour.RELEASE_1_0, Behaviour.RELEASE_0_5), (90, 5, 5))[0]
+        version = rng.choices((NEWEST, Behaviour.RELEASE_1_2), (90, 10))[0]
         replicas = rng.choice((1, nodes, nodes))
         super().__init__(
             seed, nodes, SHARDS, limits, is_upgraded=True, old_version=version, replicas=replicas

@@ -522,13 +522,13 @@ spec:
               value: /tls/tls.crt
             - name: WARREN_TLS_KEY_FILE
               value: /tls/tls.key
-            - name: WARREN_TLS_AUTHORITY_FILE
+            - name: WARREN_TLS_CA_FILE
               value: /tls/ca.crt
             - name: WARREN_CLUSTER_CERTIFICATE_FILE
               value: /tls/tls.crt
             - name: WARREN_CLUSTER_KEY_FILE
               value: /tls/tls.key
-            - name: WARREN_CLUSTER_AUTHORITY_FILE
+            - name: WARREN_CLUSTER_CA_FILE
               value: /tls/ca.crt
             - name: WARREN_MQTT
               value: "0.0.0.0:1883"
@@ -677,13 +677,13 @@ spec:
               value: /tls/tls.crt
             - name: WARREN_TLS_KEY_FILE
               value: /tls/tls.key
-            - name: WARREN_TLS_AUTHORITY_FILE
+            - name: WARREN_TLS_CA_FILE
               value: /tls/ca.crt
             - name: WARREN_CLUSTER_CERTIFICATE_FILE
               value: /tls/tls.crt
             - name: WARREN_CLUSTER_KEY_FILE
               value: /tls/tls.key
-            - name: WARREN_CLUSTER_AUTHORITY_FILE
+            - name: WARREN_CLUSTER_CA_FILE
               value: /tls/ca.crt
             - name: WARREN_MQTT
               value: "0.0.0.0:1883"
@@ -1440,7 +1440,7 @@ spec:
           export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
           warren queues declare helm-test
           warren publish helm-test "one message"
-          warren get helm-test --take | grep "one message"
+          warren get helm-test --ack | grep "one message"
           warren queues delete helm-test
 ---
 # Source: warren/templates/scale.yaml
@@ -1531,7 +1531,7 @@ spec:
               """The chart's hook: gives the cluster the members and replicas of the values, before the StatefulSet changes.
               
               It fails only where going on would do harm or drop a change. So an upgrade that keeps or adds pods can still mend a
-              cluster that is down. It needs only the standard library, because it also runs in the images of earlier releases.
+              cluster that is down. It needs only the standard library, because it must run in whichever image the values name.
               """
               
               import argparse
@@ -1554,11 +1554,6 @@ spec:
               
               class Unavailable(Refused):
                   """The cluster cannot be asked."""
-              
-              
-              class NotUpgraded(Refused):
-                  def __init__(self) -> None:
-                      super().__init__("not all pods run a release that can scale: finish the upgrade with the old values")
               
               
               class IsStandby(Exception):
@@ -1588,8 +1583,6 @@ spec:
                       if status in (401, 403):
                           advice = f"put an administrator's login into the Secret {self.secret}, which restarts no pod"
                           raise Unavailable(f"the cluster refuses the login of {self.login[0]!r}: {advice}")
-                      if status in (404, 405):
-                          raise NotUpgraded
                       if status == 400:
                           raise Refused(json.loads(text)["reason"])
                       if status == 503 and re.search(rb'"error": *"standby"', text):
@@ -1621,7 +1614,7 @@ spec:
                       print("a standby has no members to prepare; its pods read cluster.replicas when they start")
                       return
                   except Refused as error:
-                      if is_required or (isinstance(error, NotUpgraded) and options.count > installed):
+                      if is_required:
                           sys.exit(f"cannot scale to {options.count} pods with {options.replicas} replicas: {error}")
                       print(f"going on, since no pod is taken away: {error}")
                       return
@@ -1655,8 +1648,6 @@ spec:
               
               def prepare(node: Node, cluster: Json, pods: list[str], replicas: int) -> list[str]:
                   """Let the pods stay or join again, begin to drain the surplus, and return their names."""
-                  if not cluster["can_change"]:
-                      raise NotUpgraded
                   leaving = [member["name"] for member in surplus(cluster, pods)]
                   others = [each["name"] for each in cluster["members"] if each["state"] != "leaving"]
                   staying = sorted({*pods, *others} - set(leaving))

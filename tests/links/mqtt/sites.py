@@ -136,7 +136,7 @@ class Sites(Network):
     def status(self):
         return self.tickers[0].status()
 
-    def build(self, *topics, is_upgraded=lambda: True, **keys):
+    def build(self, *topics, **keys):
         """An earlier bridge dies, and leaves its checkpoint."""
         value = {"uri": "mqtt://b", "topics": list(topics or [topic()])}
         value |= {key.replace("_", "-"): each for key, each in keys.items()}
@@ -145,11 +145,7 @@ class Sites(Network):
             each.cut()
         for each in self.tickers:
             each.abort()
-        self.tickers = [
-            Bridge(
-                self.context, parse_bridge("/", value).with_client_ids(7), checkpoint, is_upgraded=is_upgraded
-            )
-        ]
+        self.tickers = [Bridge(self.context, parse_bridge("/", value).with_client_ids(7), checkpoint)]
 
     def start(self, *topics, **keys):
         self.build(*topics, **keys)

@@ -1,7 +1,6 @@
 """QoS 2 across a change of the bridge's owner, and brokers that lose their state."""
 
 import copy
-import json
 from functools import partial
 
 import pytest
@@ -117,15 +116,6 @@ def test_the_ids_of_another_remote_session_are_not_inherited(change):
     start(**change)
     said(sites, puppet, wire.publish("t", b"new", qos=2, dup=True))
     assert sites.near.payloads == [b"old", b"new"]
-
-
-def test_during_an_upgrade_the_checkpoint_suits_1_0_and_nothing_is_inherited():
-    sites, puppet, start = with_puppet("in", is_upgraded=lambda: False)
-    said(sites, puppet, wire.publish("t", b"old", qos=2))
-    assert json.loads(sites.status.checkpoint) == [[True, []], [True, ["#"]]]
-    start()
-    said(sites, puppet, wire.publish("t", b"new", qos=2, dup=True))
-    assert (sites.near.payloads, sites.status.possible_duplicates) == ([b"old", b"new"], 1)
 
 
 def test_a_release_by_a_broker_that_has_gone_back_frees_the_id_here():

@@ -56,18 +56,6 @@ def test_retained_and_new_messages_cross_once_at_the_highest_qos_of_their_filter
     assert (sites.status.forwarded, sites.status.dropped) == (10, 0)
 
 
-@pytest.mark.parametrize("has_identifiers", [True, False])
-def test_copies_end_when_the_cluster_is_upgraded(has_identifiers):
-    sites, upgrades = Sites(), []
-    puppet = Puppet(sites, subscription_id_available=has_identifiers)
-    sites.start(*TOPICS, uri="mqtt://puppet", is_upgraded=lambda: bool(upgrades))
-    assert puppet.filters == {each["filter"]: (each["qos"], None) for each in TOPICS}
-    upgrades.append(True)
-    sites.wait(10)
-    assert arrived(sites, puppet, copies(puppet, *NAMES, "x/x")) == NAMES
-    assert ("sends all of '+/+'" in sites.status.last_error) != has_identifiers
-
-
 def test_a_copy_that_has_waited_is_not_dropped_for_a_filter_that_is_newer():
     sites = Sites()
     puppet = Puppet(sites)

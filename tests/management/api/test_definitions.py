@@ -353,8 +353,7 @@ def test_import_adds_no_queue_while_memory_is_low(api: ApiDriver) -> None:
     assert api("POST", "definitions", {"policies": [POLICY]}).status == 204
 
 
-@pytest.mark.parametrize("arguments", [{"x-queue-type": "stream"}, {"x-order-by": "group-id"}])
-def test_a_queue_also_needs_the_version_of_its_live_changes(arguments: dict[str, str]) -> None:
-    section, queue = QueueSection(lambda _vhost, _name: 1), {**QUEUE, "arguments": arguments}
-    changed = {**queue, "warren_changed_arguments": {"x-stuck-after": 1_000}}
-    assert section.min_version(queue) < section.min_version(changed) == Behaviour.RELEASE_1_1
+def test_a_queue_also_needs_the_version_of_its_live_changes() -> None:
+    section, queue = QueueSection(lambda _vhost, _name: 1), {**QUEUE, "arguments": {"x-dedup-window": "1min"}}
+    changed = {**queue, "warren_changed_arguments": {"x-dedup-by": "id"}}
+    assert section.min_version(queue) < section.min_version(changed) == Behaviour.RELEASE_1_3

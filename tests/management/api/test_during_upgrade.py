@@ -1,41 +1,29 @@
-"""What the API says while some nodes of a cluster still run release 1.1."""
+"""What the API says while some nodes of a cluster still run release 1.2."""
 
 import pytest
 
 from node.broker.version import Behaviour
-from node.management.api.resources.messages.key_sample import SampleKeys
 from node.message.properties import BasicProperties
 from tests.management.api.resources.topology.moves import add_user
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import client_of, declare, record_of, step, wait
+from tests.sim.steps import client_of, declare, step, wait
 
 
 @pytest.fixture
 def cluster() -> SimCluster:
-    cluster = SimCluster(1, 5, 2, is_upgraded=True, old_version=Behaviour.RELEASE_1_1)
+    cluster = SimCluster(1, 5, 2, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
     wait(cluster, 6_000)
     add_user(cluster, "guest", "administrator")
     return cluster
 
 
-def test_publish_rate_with_a_period_waits_for_the_upgrade(cluster: SimCluster) -> None:
-    """A node of release 1.1 would fail to compare the text with a number, at each login."""
-    api, path = apis_of(cluster)[1], "vhost-limits/%2F/max-publish-rate"
-    assert api("PUT", path, {"value": "600/min"}).status == 204
-    assert "newest release" in api("PUT", path, {"value": "100/min"}).json["reason"]
-    assert api("GET", "vhost-limits").json[0]["value"] == {"max-publish-rate": 10}
-
-
-def test_sample_says_that_the_replicas_are_too_old(
-    cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    declare(cluster, client_of(cluster, 1), "q", durable=True)
-    shard, apis = record_of(cluster, "q").group, apis_of(cluster)
-    far = next(api for api in apis.values() if shard not in api.core.shards)
-    monkeypatch.setattr(SampleKeys, "about", "unknown to the others")
-    response = far("GET", "queues/%2F/q/keys/sample?by=type")
-    assert (response.status, "release 1.1 takes no samples" in response.json["reason"]) == (503, True)
+def test_policy_with_a_new_key_waits_for_the_upgrade(cluster: SimCluster) -> None:
+    api, known = apis_of(cluster)[1], {"dedup-window": "30s"}
+    assert api("PUT", "policies/%2F/p", {"pattern": "", "definition": known}).status == 201
+    refused = api("PUT", "policies/%2F/p", {"pattern": "", "definition": known | {"dedup-by": "id"}})
+    assert "newest release" in refused.json["reason"]
+    assert api("GET", "policies/%2F/p").json["definition"] == known
 
 
 def test_if_empty_keeps_a_delayed_message_that_the_shard_does_not_count(cluster: SimCluster) -> None:

@@ -36,7 +36,7 @@ NAMES = {
 QUEUES = {"readers": "log", "tracking": "log", "keys": "ordered"}
 """By the end of a path that needs a special one."""
 OTHERS = {
-    "trace", "watch", "news", "aliveness-test/{vhost}", "connections/{connection}/sessions",
+    "trace", "watch", "aliveness-test/{vhost}", "connections/{connection}/sessions",
     "queues/{vhost}/{queue}/keys/sample",
 }  # fmt: skip
 """A stream, and a test that sends a message. The node of this test does all that comes of a message at once.

@@ -56,7 +56,7 @@ USUAL: dict[str, Any] = {
     "all": True, "delay_ms": 5,
 }  # fmt: skip
 """What lets a request get past its first checks, by the name of the part or member."""
-OPEN_ENDED = ("/watch", "/news")
+OPEN_ENDED = ("/watch",)
 """Their responses wait for the client to end them."""
 
 

@@ -193,47 +193,18 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
 
 
 @pytest.mark.parametrize(
-    ("wanted", "version"),
+    ("wanted", "is_new"),
     [
-        (queue(x_queue_type="classic"), Behaviour.RELEASE_0_3),
-        (queue(x_queue_type="undefined"), Behaviour.RELEASE_0_4),
-        ({"permissions": [ALL | {"user": "guest", "vhost": "/", "read": r"\bx"}]}, Behaviour.RELEASE_0_4),
-        ({"users": [{"name": "u", "limits": {"max-publish-rate": "600/min"}}]}, Behaviour.RELEASE_0_3),
-        ({"users": [{"name": "u", "limits": {"max-publish-rate": "100/min"}}]}, Behaviour.RELEASE_1_2),
-        (
-            {
-                "parameters": [
-                    {
-                        "vhost": "/",
-                        "component": "vhost-limits",
-                        "name": "limits",
-                        "value": {"max-publish-rate": "1/h"},
-                    }
-                ]
-            },
-            Behaviour.RELEASE_1_2,
-        ),
-        ({"vhosts": [{"name": "v", "tracing": False}]}, Behaviour.RELEASE_0_3),
-        ({"vhosts": [{"name": "v", "tracing": True}]}, Behaviour.RELEASE_1_0),
-        (
-            {
-                "queues": [QUEUE],
-                "bindings": [
-                    {
-                        "vhost": "/",
-                        "source": "amq.rabbitmq.trace",
-                        "destination": QUEUE["name"],
-                        "destination_type": "queue",
-                    }
-                ],
-            },
-            Behaviour.RELEASE_1_0,
-        ),
+        (queue(x_dedup_window="1min"), False),
+        (queue(x_dedup_window="1min", x_dedup_by="id"), True),
+        ({"policies": [{"vhost": "/", "name": "p", "pattern": "", "definition": {"dedup-by": "id"}}]}, True),
+        ({"users": [{"name": "u", "limits": {"max-publish-rate": "100/min"}}]}, False),
     ],
 )
-def test_a_plan_knows_what_older_nodes_would_misread(api: ApiDriver, wanted: Any, version: Behaviour) -> None:
+def test_a_plan_knows_what_release_1_2_would_misread(api: ApiDriver, wanted: Any, is_new: bool) -> None:
     """Such an import waits for the end of a rolling upgrade."""
-    assert asyncio.run(asyncio.run(Definitions(api.view, api.core.place).plan(wanted)).version()) == version
+    plan = asyncio.run(Definitions(api.view, api.core.place).plan(wanted))
+    assert (asyncio.run(plan.version()) > Behaviour.RELEASE_1_2) == is_new
 
 
 def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
@@ -292,7 +263,7 @@ def test_a_form_of_another_site_is_refused(api: ApiDriver, headers: dict[str, st
 @pytest.mark.parametrize(
     ("body", "cause"),
     [
-        ('{"größe": 1}'.encode("cp1252"), "the file is not a text in UTF-8 (byte 0xF6 in line 1)"),
+        ('{"größe": 1}'.encode("cp1252"), "the file is not a text in UTF-8 (line 1)"),
         (b'{\n"a" 1}', "the file is not JSON: Expecting ':' delimiter: line 2"),
         (b"", "the file is empty"),
     ],

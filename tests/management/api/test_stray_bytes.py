@@ -2,7 +2,6 @@
 
 import pytest
 
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 
@@ -36,13 +35,6 @@ def test_unroutable_message_returns_with_its_key(api: ApiDriver) -> None:
     client = api.connect()
     client.publish(LATIN_1, b"m", mandatory=True)
     assert client.take_methods()[0].routing_key == LATIN_1
-
-
-def test_routing_key_is_refused_during_an_upgrade(api: ApiDriver) -> None:
-    client = api.connect()
-    api.core.metadata.version = Behaviour.RELEASE_0_4
-    client.publish(LATIN_1, b"m", exchange="amq.topic")
-    assert client.take_methods()[0].reply_code == 406
 
 
 def test_name_in_the_arguments_of_a_consumer(api: ApiDriver) -> None:

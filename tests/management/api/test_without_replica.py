@@ -306,10 +306,10 @@ def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.Monke
     assert far("GET", f"{log}/messages/3/payload").body == LARGE
 
 
-def test_search_of_a_queue_has_only_the_filters_of_release_0_4(
+def test_search_of_a_queue_has_only_the_filters_that_are_set(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """That release fails on any other, and needs the first four."""
+    """Release 1.2 fails on one that it does not know, and needs the first four."""
     monkeypatch.setattr(Capability, "COMPLETE_SELECTIONS", cluster.far.view.metadata.version + 1)
     sent: list[Any] = []
     ask = cluster.far.node.queries.ask

@@ -57,7 +57,7 @@ def _files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("locked.key").write_bytes(
         key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, lock)
     )
-    Path("windows.pem").write_text(Path("authority.pem").read_text(), "utf-16", newline="\r\n")
+    Path("windows.pem").write_text(Path("authority.pem").read_text(), "utf-8-sig", newline="\r\n")
     os.mkfifo("pipe")
 
 

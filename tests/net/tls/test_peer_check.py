@@ -131,10 +131,10 @@ def test_old_certificate_stays_if_grpc_cannot_use_the_new_one(tmp_path: Path) ->
     contexts.close()
 
 
-@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "latin-1"])
-def test_files_are_read_as_people_save_them(tmp_path: Path, encoding: str) -> None:
+def test_files_are_read_as_people_save_them(tmp_path: Path) -> None:
     certificate, key, ca = (
-        f"friendlyName: Zürich\n{each.decode()}\n".replace("\n", "\r\n").encode(encoding) for each in files()
+        f"friendlyName: Zürich\n{each.decode()}\n".replace("\n", "\r\n").encode("utf-8-sig")
+        for each in files()
     )
     contexts = TlsContexts(load(None, write(tmp_path, (certificate, key, ca))))
     assert contexts.peer_certificate is not None and grpc_connects(*contexts.peer_certificate.content)

@@ -8,7 +8,7 @@ from tests.runtime.rabbitmq_compat.conftest import Container
 
 
 def test_included_files_count_in_the_place_of_their_line_and_by_name(container: Container) -> None:
-    container.write("etc/rabbitmq/parts/b.conf", "heartbeat = 3\r\nchannel_max = 3".encode("utf-16"))
+    container.write("etc/rabbitmq/parts/b.conf", "heartbeat = 3\r\nchannel_max = 3".encode("utf-8-sig"))
     container.write("etc/rabbitmq/parts/a.conf", "heartbeat = 2\ndefault_user = mia")
     container.write("etc/rabbitmq/parts/c.conf.off", "heartbeat = 4")
     config = container.load("heartbeat = 1\n include\tparts/*.conf # more\nchannel_max = 9")
@@ -67,6 +67,12 @@ def test_nesting_is_bounded(container: Container) -> None:
 def test_value_is_read_from_a_file(container: Container) -> None:
     container.write("etc/rabbitmq/secrets/pass", "a#b $(c)\r\n")
     assert container.load("default_pass = $(< secrets/pass)").default_password == "a#b $(c)"
+
+
+def test_file_in_another_encoding_does_not_make_its_name_the_password(container: Container) -> None:
+    container.write("etc/rabbitmq/pass", "secret".encode("utf-16"))
+    with pytest.raises(ConfigError, match=r"default_pass: .*pass is not a text in UTF-8"):
+        container.load("default_pass = $(<pass)")
 
 
 def test_missing_file_does_not_make_the_password_guest(container: Container) -> None:

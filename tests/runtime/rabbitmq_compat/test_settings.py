@@ -150,7 +150,7 @@ def test_check_writes_only_into_its_scratch_folder(
 
 
 def test_later_sources_win_and_warrens_own_win_over_all(container: Container) -> None:
-    container.write("etc/rabbitmq/conf.d/20-b.conf", "heartbeat = 3\ndefault_user = file".encode("utf-16"))
+    container.write("etc/rabbitmq/conf.d/20-b.conf", "heartbeat = 3\ndefault_user = file".encode("utf-8-sig"))
     container.write("etc/rabbitmq/conf.d/10-a.conf", "heartbeat = 2\r\nchannel_max = 2\r\n")
     container.write("etc/rabbitmq/conf.d/30-c.conf.off", "heartbeat = 4")
     config = container.load(

@@ -9,7 +9,6 @@ from node.broker.queues import commands
 from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.groups import ANSWER_TIMEOUT_MS
-from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotFound, PreconditionFailed
 from node.message.channel_events import Publish
 from node.message.records import read_record
@@ -149,12 +148,6 @@ def test_a_query_sees_a_store_that_is_not_applied_yet_and_a_refusal_is_logged(br
     assert channel.call(streams.query_stream(channel, stream, b"a")).last_offset == 7
     assert ["is not stored" in line for line in lines] == [True] * 3
     assert not broker.frontend.pending_bytes
-
-
-def test_a_cluster_of_the_last_release_refuses(broker, monkeypatch):
-    writer(broker)
-    monkeypatch.setattr(broker, "has_version", lambda _group, version: version < Behaviour.RELEASE_1_0)
-    assert Channel(broker).stream.text == Channel(broker).read(1).text == streams.NEEDS_UPGRADE
 
 
 def test_each_credit_brings_one_run_with_its_time(broker):

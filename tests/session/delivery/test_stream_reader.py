@@ -8,7 +8,6 @@ import pytest
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.metadata import changes
-from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams import overtaking
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
@@ -175,13 +174,11 @@ def test_wrong_argument_is_refused(arguments: dict[str, Any]) -> None:
     assert f"invalid arg 'x-stream-{[*arguments][-1].replace('_', '-')}'" in close.reply_text
 
 
-def test_priority_get_and_a_name_too_many_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_priority_and_get_are_refused() -> None:
     broker = Loopback()
     consume = m.BasicConsume(queue="s", arguments={"x-priority": 0})
     assert writer(broker).call(consume, m.ChannelClose).reply_code == 406
     assert writer(broker).call(m.BasicGet(queue="s"), m.ConnectionClose).reply_code == 540
-    monkeypatch.setattr(name_limits, "has_room_for_offset", lambda *_: False)
-    assert "takes no more names until" in reader(broker, consumer="n").take_methods()[0].reply_text
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,6 @@ from cluster.replication.envelope import Health
 from node.broker.metadata.records import Scope
 from node.broker.queues.commands.costs import RUN_BYTES
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.version import Behaviour
 from node.management.view.node import NodeView
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
@@ -284,11 +283,11 @@ def test_wills_to_many_queues_wait_for_room_and_arrive_once(monkeypatch: pytest.
     assert [sorted(each.messages()) for each in watchers] == [[("will", b"%d" % n) for n in range(5)]] * 3
 
 
-def paused_will(monkeypatch: pytest.MonkeyPatch, upgraded_from: int = 0) -> tuple[Fleet, list[Device]]:
+def paused_will(monkeypatch: pytest.MonkeyPatch) -> tuple[Fleet, list[Device]]:
     """The will of the client `wide` waits for room. Returns its subscribers too."""
     monkeypatch.setattr(route_cache, "COSTLY_RUN_BYTES_MIN", 3 * RUN_BYTES)
     monkeypatch.setattr(wills, "BATCH_WILLS_MAX", 2)
-    fleet = Fleet(shards=1, upgraded_from=upgraded_from)
+    fleet = Fleet(shards=1)
     watchers = [fleet.persistent(name, node=2) for name in "abc"]
     for each in watchers:
         each.subscribe(("wide", 1))
@@ -357,11 +356,6 @@ def test_paused_will_goes_when_it_has_fewer_subscribers(monkeypatch: pytest.Monk
     fleet.connect("c")  # a clean start ends the session
     fleet.wait(MEASURED_MS)
     assert watcher.messages() == [("wide", b"gone")]
-
-
-def test_no_will_pauses_where_none_could_pass_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    _, watchers = paused_will(monkeypatch, upgraded_from=Behaviour.RELEASE_1_1)
-    assert [each.messages() for each in watchers] == [[("wide", b"gone")]] * 3
 
 
 def test_long_filters_are_announced_in_pages(monkeypatch: pytest.MonkeyPatch) -> None:

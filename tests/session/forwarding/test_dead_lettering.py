@@ -6,7 +6,6 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.changes import bind_queue, change_queue
-from node.broker.version import Behaviour
 from node.message.field_types import LongstrBytes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -376,16 +375,6 @@ def test_bcc_keys_outlive_a_death_unless_the_queue_has_a_routing_key(
     _reject(client)
     _reject(client, "second")
     assert (_get(client, "blind") is not None) is is_kept
-
-
-def test_message_with_bcc_is_stored_while_older_nodes_run() -> None:
-    """They would ignore a command with BCC keys, so it has none."""
-    broker = Loopback()
-    client = _open(broker, {})
-    for machine in (broker.metadata, *broker.machines.values()):
-        machine.version = Behaviour.RELEASE_0_3
-    client.publish("none", b"x", properties=BasicProperties(headers={"BCC": [SOURCE]}))
-    assert _got(client, SOURCE).body == b"x"
 
 
 def test_dead_letter_creates_its_target_again_after_the_end_of_an_epoch() -> None:

@@ -9,7 +9,6 @@ from node.broker.events import ACTOR_HEADER, EVENT_EXCHANGE, OMITTED_HEADERS_KEY
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope, VhostMetadata
-from node.broker.version import Behaviour
 from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
@@ -369,21 +368,6 @@ def test_dead_letters_and_unrouted_messages_do_not_pass_for_events(
     client.write(content(1, "alarm.set", b""))
     audit.broker.tick(50)
     assert audit.keys() == expected
-
-
-@pytest.mark.parametrize(
-    ("method", "code"),
-    [
-        (m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE), 404),
-        (m.ExchangeBind(destination=EVENT_EXCHANGE, source="amq.topic"), 404),
-        (m.ExchangeDeclare(exchange=EVENT_EXCHANGE, type="topic", durable=True, internal=True), 403),
-    ],
-)
-def test_commands_do_not_see_the_exchange_while_older_nodes_run(method: m.Method, code: int) -> None:
-    audit = Audit()
-    audit.broker.metadata.version = Behaviour.RELEASE_0_3
-    audit.listener.send(1, method)
-    assert refusal(audit.listener) == code
 
 
 def test_bindings_of_the_exchange_are_restored_and_only_its_vhost_has_it() -> None:

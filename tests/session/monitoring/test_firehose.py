@@ -7,7 +7,6 @@ import pytest
 from node.broker.events import OMITTED_HEADERS_KEY, TRACE_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour
 from node.message.field_types import TABLE_DEPTH_MAX, Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -16,7 +15,7 @@ from node.session.topology import direct_reply
 from tests.node.parts import context_of, pressure_of
 from tests.session.client import Received, content
 from tests.session.loopback import SHARDS
-from tests.session.monitoring.listeners import Audit, Traced, refusal
+from tests.session.monitoring.listeners import Traced, refusal
 
 
 def headers_of(copy: Received) -> dict[str, Any]:
@@ -154,13 +153,6 @@ def test_clients_cannot_forge_copies_and_need_a_tag_to_read_them() -> None:
     reader.send(1, m.QueueBind(queue="q", exchange=TRACE_EXCHANGE, routing_key="#"))
     assert [refusal(each) for each in (publisher, binder, reader)] == [403] * 3
     assert traced.keys() == []
-
-
-def test_exchange_cannot_be_bound_while_older_nodes_run() -> None:
-    audit = Audit()
-    audit.broker.metadata.version = Behaviour.RELEASE_0_5
-    audit.listener.send(1, m.QueueBind(queue="audit", exchange=TRACE_EXCHANGE))
-    assert refusal(audit.listener) == 404
 
 
 def test_switch_is_restored_and_ends_with_its_vhost() -> None:

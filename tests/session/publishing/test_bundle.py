@@ -6,7 +6,6 @@ from unittest.mock import ANY
 import pytest
 
 from node.broker.queues.commands import MessageOptions, TimeColumns
-from node.broker.version import Behaviour
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -41,29 +40,6 @@ def test_times_and_dedup_ids_of_a_burst_are_columns_of_one_command() -> None:
     assert client.take_methods() == [m.BasicAck(6, multiple=True)]
 
 
-def test_group_of_an_older_release_gets_a_command_for_each_time() -> None:
-    broker = Loopback()
-    client = publisher(broker)
-    broker.metadata.version = Behaviour.RELEASE_0_4
-    client.write(MIXED)
-    assert submitted_runs(broker) == [
-        (1, MessageOptions(ttl_ms=5000)),
-        (1, None),
-        (1, MessageOptions(ttl_ms=6000, dedup_ids=(b"a",))),
-        (2, MessageOptions(delay_ms=70)),
-    ]
-    assert client.take_methods() == [m.BasicAck(6, multiple=True)]
-
-
-def test_group_that_still_stores_whole_ids_gets_no_digests(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It would take them for new ids, and store a resend twice."""
-    broker = Loopback()
-    client = publisher(broker)
-    monkeypatch.setattr(Loopback, "has_version", lambda _, _group, version: version <= Behaviour.RELEASE_1_0)
-    client.write(_burst("q", {"headers": {"x-dedup-id": "a"}}))
-    assert submitted_runs(broker) == [(1, MessageOptions(dedup_ids=(b"a",)))]
-
-
 def test_transaction_keeps_the_columns() -> None:
     broker = Loopback()
     publisher(broker)
@@ -74,21 +50,13 @@ def test_transaction_keeps_the_columns() -> None:
     assert submitted_runs(broker) == [(2, MessageOptions(columns=TimeColumns((5000, 6000))))]
 
 
-@pytest.mark.parametrize(
-    ("version", "priorities", "refused"),
-    [
-        (Behaviour.RELEASE_0_5, (0, 0, 0, 0, 0), {4, 5}),
-        (Behaviour.RELEASE_0_4, (0, 0, 0, 0, 0), {4, 5}),
-        (Behaviour.RELEASE_0_5, (1, 2, 1, 2, 1), {2, 4}),
-    ],
-)
+@pytest.mark.parametrize(("priorities", "refused"), [((0, 0, 0, 0, 0), {4, 5}), ((1, 2, 1, 2, 1), {2, 4})])
 def test_only_the_refused_messages_of_a_divided_bundle_are_nacked(
-    version: int, priorities: tuple[int, ...], refused: set[int]
+    priorities: tuple[int, ...], refused: set[int]
 ) -> None:
     broker = Loopback()
     declare(broker, "full", {"x-max-length": 3, "x-overflow": "reject-publish", "x-max-priority": 5})
     client = publisher(broker, queues=())
-    broker.metadata.version = version
     client.write(
         _burst("full", *[{"priority": one, "expiration": f"900{at}"} for at, one in enumerate(priorities)])
     )

@@ -9,7 +9,6 @@ from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import decode_enqueue
-from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.publishing.receipt import _split_confirms
@@ -112,15 +111,13 @@ def test_all_are_stored_and_confirmed_where_the_node_did_not_know_that_a_queue_r
     assert declared.message_count == keys.count("small")
 
 
-def test_all_are_nacked_where_an_older_group_does_not_say_which_were_refused() -> None:
+def test_all_are_nacked_where_the_group_does_not_say_which_were_refused() -> None:
     """One reply covers several commands."""
     broker = Loopback()
     client = publisher(broker)
     declare(broker, "small", {})
-    broker.metadata.version = Behaviour.RELEASE_0_5
     request_ids = _held_up(broker, client, b"".join(content(1, key, b"x") for key in ("q", "small")))
-    ((group, (first, last)),) = request_ids.items()
-    assert first == 0
+    ((group, (_, last)),) = request_ids.items()
     _answer(broker, group, last, Overflowed(()))
     assert client.take_methods() == [m.BasicNack(3, multiple=True)]
     assert broker.frontend.pending_bytes == 0

@@ -57,7 +57,7 @@ def test_topic_waits_for_the_next_turn(broker: Loopback) -> None:
     plans = TopicPlans(context_of(broker).router, "/", is_local=True, conn=1)
 
     def route(number: int) -> frozenset[int]:
-        return plans.plan(_key(number).replace(".", "/"), BasicProperties, 0, is_current=True).uids
+        return plans.plan(_key(number).replace(".", "/"), BasicProperties, 0).uids
 
     first = route(0)
     with pytest.raises(QueuesNotReady):

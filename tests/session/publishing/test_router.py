@@ -9,8 +9,6 @@ from node.broker.events import EVENT_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.records import MoveReason
 from node.protocols.amqp091.wire import methods as m
-from tests.amqp_client import Received
-from tests.node.parts import context_of
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -58,26 +56,6 @@ def test_each_sender_reaches_the_subscribers_of_its_topic() -> None:
         send()
         fleet.wait()
         assert [each.messages() for each in devices] == [[("consumer/created", b"")]] * 3, name
-
-
-@pytest.mark.parametrize("sender", ["amqp", "mqtt", "dead letter", "event"])
-def test_sender_waits_for_a_subscription_that_a_peer_has_announced(
-    sender: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """During an upgrade, a node may learn that it lacks a subscription before it has that entry."""
-    fleet = Fleet(1)
-    send, core, worker, barriers = senders(fleet)[sender], fleet.cores[1], fleet.amqp(), []
-    worker.amqp.consume(1, "all", no_ack=True)
-    fleet.finish(worker)
-    context_of(core).topics.expect(core.metadata.revision + 1)
-    with monkeypatch.context() as patch:
-        patch.setattr(core, "barrier", barriers.append)
-        send()
-        assert fleet.finish(worker) == []
-    fleet.change(changes.add_vhost(0, "later"))
-    for request_id in barriers:
-        core.frontend.on_barrier(request_id)
-    assert [each.method.routing_key for each in fleet.finish(worker) if isinstance(each, Received)] == [KEY]
 
 
 @pytest.mark.parametrize(

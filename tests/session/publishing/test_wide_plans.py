@@ -44,9 +44,7 @@ class Scene:
         self.broker.run()
 
     def plan(self, topic: str = "all", sender: int = 0) -> RoutePlan:
-        return TopicPlans(self.router, "/", is_local=True).plan(
-            topic, BasicProperties, sender, is_current=True
-        )
+        return TopicPlans(self.router, "/", is_local=True).plan(topic, BasicProperties, sender)
 
 
 def _meaning(plan: RoutePlan) -> tuple[Any, ...]:

@@ -5,7 +5,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.protocols.amqp091.wire import methods as m
-from node.session.topology.metadata_sync import LINGER_MS, WAIT_MS_MAX
+from node.session.topology.metadata_sync import LINGER_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -80,39 +80,27 @@ def test_user_who_was_added_on_another_node_can_log_in_at_once() -> None:
     assert [type(method) for method in early.take_methods()] == [m.ConnectionTune, m.ConnectionOpenOk]
 
 
-def _lagging() -> Loopback:
-    """A node that has a client, and so counts as current, but applies no more metadata."""
+@pytest.mark.parametrize(("user", "answer"), [("guest", m.ConnectionOpenOk), ("ann", m.ConnectionClose)])
+def test_login_under_the_lease_waits_for_no_barrier(user: str, answer: type[m.Method]) -> None:
     broker = Loopback()
     watched(broker)
-    broker.submit_elsewhere(0, changes.add_user(0, "old", b"", b""))
+    broker.submit_elsewhere(0, changes.add_user(0, "ann", b"", b""))  # without permissions
     broker.run()
     broker.held[METADATA_GROUP] = None
-    return broker
-
-
-@pytest.mark.parametrize("user", ["new", "old"])
-def test_busy_node_learns_of_a_new_user_or_permission_before_it_refuses(user: str) -> None:
-    broker = _lagging()
-    broker.submit_elsewhere(0, changes.add_user(0, "new", b"", b""))
-    broker.submit_elsewhere(0, changes.set_permissions(0, user, "/", "", "", ""))
-    client = broker.connect().login(user=user)
-    del broker.held[METADATA_GROUP]
-    broker.run()
-    assert type(client.take_methods()[-1]) is m.ConnectionOpenOk
-
-
-def test_good_login_waits_for_no_barrier() -> None:
-    broker = _lagging()
-    assert type(broker.connect().login().take_methods()[-1]) is m.ConnectionOpenOk
+    assert type(broker.connect().login(user=user).take_methods()[-1]) is answer
     assert broker.barriers_waiting == 0
 
 
-def test_refusals_share_a_barrier_and_come_without_a_majority() -> None:
-    broker = _lagging()
-    gone, *clients = (broker.connect().login(user="old") for _ in range(20))
-    broker.lose(gone)
-    assert broker.barriers_waiting == 1
-    assert all(type(client.take_methods()[-1]) is m.ConnectionTune for client in clients)
-    broker.tick(WAIT_MS_MAX)
-    assert [client.take_methods()[-1].reply_code for client in clients] == [530] * 19
-    assert not broker.faults
+def test_node_whose_lease_has_lapsed_learns_of_a_new_user_before_it_refuses() -> None:
+    broker = Loopback()
+    watched(broker)
+    broker.held[METADATA_GROUP], broker.lease.is_valid = None, False
+    broker.submit_elsewhere(0, changes.add_user(0, "new", b"", b""))
+    broker.submit_elsewhere(0, changes.set_permissions(0, "new", "/", "", "", ""))
+    client = broker.connect().login(user="new")
+    del broker.held[METADATA_GROUP]
+    broker.run()
+    broker.lease.is_valid = True
+    broker.frontend.on_lease()
+    broker.run()
+    assert type(client.take_methods()[-1]) is m.ConnectionOpenOk

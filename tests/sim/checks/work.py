@@ -295,7 +295,7 @@ class _Counts(NamedTuple):
         most, nothing = 0, (0,) * 7
         for uid in self.by_queue.keys() | before.by_queue.keys():
             ready, unacked, delayed, *others = map(
-                sub, before.by_queue.get(uid, nothing), self.by_queue.get(uid, nothing)
+                sub, before.by_queue.get(uid, nothing), self.by_queue.get(uid, nothing), strict=False
             )
             released = min(max(delayed, 0), engine.DUE_RUNS_PER_APPLY_MAX)
             returned = RETURN_ITEMS * (max(unacked, 0) + released)

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
-from cluster.replication.version import RELEASE_0_4
 from cluster.roster import LeaveReason, Member, State, member_name, node_name_of
 from cluster.types import Entry, EntryKind
 from tests.node.parts import groups_of, membership_of
@@ -84,10 +83,6 @@ class MemberFaults:
     def _strike(self) -> None:
         if self._is_stopped:
             return
-        old = [sim.id for sim in self._world.nodes.values() if sim.version < RELEASE_0_4]
-        if old:
-            self._counts["upgraded"] += 1
-            self._faults.crash(self._chance.choice(old))
         getattr(self, self._chance.choices(self._kinds, self._weights)[0])()
         self._world.after(self._chance.randint(1, 2 * self._pace_ms), self._strike)
 
@@ -312,11 +307,6 @@ class MemberFaults:
         missing = [member for member in self._members if member.id not in self._world.nodes]
         staying = [m for m in self._members if m not in missing and m.state is not State.LEAVING]
         asking = [profile.name for profile in cluster.joining]
-        if not any(membership_of(core).requests.is_enabled for core in cluster.cores.values()):
-            for member in missing:  # the upgrade waits for it
-                if member.name not in asking:
-                    self._join_as(member.name)
-            return
         if len(staying) == len(roster.members) or asking:
             return
         shared = [member for member in missing if len(roster.processes_of(member.profile.node_name)) > 1]

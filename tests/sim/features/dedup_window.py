@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from cluster.types import Entry, EntryKind
 from node.broker.queues.commands.framing import HEAD, CommandKind
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from tests.broker.queues.driver import HEADER_BYTES
@@ -32,7 +31,6 @@ class DedupLimits(Plain):
     """x-dedup-window and x-dedup-max."""
 
     name = "window"
-    since = Behaviour.RELEASE_1_1
 
     def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)

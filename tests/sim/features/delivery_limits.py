@@ -17,7 +17,6 @@ from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import fair_order, key_order, limits
 from node.broker.queues.ordering.key_order import LOOK_AHEAD_RUNS
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.session.delivery import block_indexes
@@ -159,9 +158,7 @@ class DeliveryLimits(Plain):
             return
         core = run.cluster.cores[self.rng.choice(running)]
         record = core.metadata.topology.queue("/", self.name)
-        if record is None or not all(
-            core.has_version(gid, Behaviour.RELEASE_1_1) for gid in handles_of(core)
-        ):
+        if record is None:
             return
         if rules_of(record.effective_arguments) != Rules.of(self._wanted):
             group, command = METADATA_GROUP, changes.change_queue(0, "/", self.name, NO_LIMITS | self._wanted)

@@ -2,10 +2,8 @@
 
 from typing import Any
 
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Received, Replied
-from tests.node.parts import handles_of
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import BODY_BYTES, CHANNEL, Actor, Consumer
 from tests.sim.features.base import Feature, properties_of
@@ -44,8 +42,8 @@ class Quitter(Actor):
 
     def act(self) -> None:
         assert self.client is not None
-        core, history = self.run.cluster.cores[self.client.node], self.run.history
-        if self.queue or not all(core.has_version(gid, Behaviour.RELEASE_1_0) for gid in handles_of(core)):
+        history = self.run.history
+        if self.queue:
             return
         channel, self.end = history.new_channel(), self.rng.choice(ENDS)
         self.queue, self.missing = f"ending-{channel}", self.rng.randint(1, 4)

@@ -8,7 +8,6 @@ from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.ordering import key_order
 from node.broker.queues.state import key_index, parked
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.session.topology.queue_creation import arguments_command
@@ -30,7 +29,6 @@ class KeyOrder(Plain):
     """x-order-by, in some runs with delayed retries."""
 
     name = "ordered"
-    since = Behaviour.RELEASE_0_5
 
     def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)

@@ -8,7 +8,6 @@ from node.broker.effects import MessagesSent
 from node.broker.queues import commands
 from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
-from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.message.records import read_record
 from node.session.pending_requests import Script, Task
@@ -66,7 +65,7 @@ class Operator(Actor):
         record = core.metadata.topology.queue("/", self.feature.name)
         if self.run.world.nodes[self.client.node].paused or record is None or target is None:
             return
-        if group not in core.shards or not core.has_version(group, Behaviour.RELEASE_0_3):
+        if group not in core.shards:
             return
         action, state = (
             self.rng.choice(self.feature.actions),

@@ -2,7 +2,6 @@
 
 from cluster.types import GroupId
 from node.broker.queues.commands import pause_queue
-from node.broker.version import Behaviour
 from node.core import NodeCore
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
@@ -41,7 +40,7 @@ class Pauser(Actor):
     def ask(self, core: NodeCore, *, is_paused: bool) -> None:
         """Have the group carry it out."""
         record = core.metadata.topology.queue("/", self.feature.name)
-        if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_3):
+        if record is None:
             return
         self.run.world.note(f"n{core.node_id}", "pauses" if is_paused else "continues", record.name)
         machine = core.shards.get(record.group)

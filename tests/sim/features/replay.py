@@ -14,7 +14,6 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.part import Handler
 from node.broker.queues.replay.commands import START_REPLAY_LAYOUT, Period, cancel_replay, start_replay
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from tests.sim.checks.history import Message, require
 from tests.sim.checks.relay import Reference
@@ -24,7 +23,6 @@ from tests.sim.features.base import FeaturePublisher, Plain
 
 class Replays(Plain):
     name = "replayed"
-    since = Behaviour.RELEASE_0_5
     is_open = True
 
     def arguments(self) -> Table:
@@ -81,7 +79,7 @@ class Replayer(Actor):
             return
         core = rng.choice(cores)
         record = core.metadata.topology.queue("/", Replays.name)
-        if record is None or not core.has_version(record.group, Behaviour.RELEASE_0_5):
+        if record is None:
             return
         since_ms = rng.choice(times)
         period = rng.choice((Period(), Period(since_ms), Period(since_ms, since_ms + 1)))

@@ -10,7 +10,6 @@ import random
 from typing import TYPE_CHECKING
 
 from node.broker.queues.state.books import Exit
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from tests.amqp_client import ClientEvent, Confirmed, Received
@@ -25,8 +24,6 @@ HEADER = "x-deduplication-header"
 
 
 class UniqueQueue(Plain):
-    since = Behaviour.RELEASE_1_1
-
     def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run, rng)
         self.ids: dict[Message, str] = {}  # but for the duplicates

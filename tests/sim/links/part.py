@@ -12,7 +12,6 @@ from typing import Any
 
 from node.broker.metadata.records import LinkAction
 from node.broker.queues.state import sequence_window
-from node.broker.version import Behaviour
 from node.links import connection, instance, link, manager
 from node.links.federation import queue as federated_queue
 from node.links.mqtt import session as mqtt_session
@@ -64,8 +63,6 @@ class Links(Part):
     `stream_ratio`: see `Chain`.
     `has_backlog`: each chain begins in the run's own cluster, with a shovel whose destination is often unbound.
     """
-
-    since = Behaviour.RELEASE_0_5
 
     def __init__(
         self,
@@ -124,7 +121,6 @@ class Links(Part):
             rng.choice((1, 1, 2)),
             limits,
             is_upgraded=run.is_upgraded,
-            old_version=self.since,
         )
         second.world.trace, second.world.label = run.world.trace, "b"
         return second

@@ -8,9 +8,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from cluster.types import METADATA_GROUP
 from node.broker.topics.names import matches, split_share
-from node.broker.version import Behaviour
 from node.protocols.mqtt.session.routing_barrier import WAIT_MS_MAX
 from node.session.clients.timers import BUCKET_MS
 from tests.node.parts import host_of
@@ -134,8 +132,7 @@ class MqttHistory:
 
     def note_reach(self, node: int) -> None:
         core, world = self._cluster.cores[node], self._cluster.world
-        is_asking = core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
-        for other in world.machines.keys() - ({node, *core.reachable_peers()} if is_asking else set()):
+        for other in world.machines.keys() - {node, *core.reachable_peers()}:
             self._unawaited_ms[other] = world.now_ms
 
     # -- publishers ------------------------------------------------------------------------------------

@@ -10,7 +10,6 @@ from cluster.replication.outbox import ENTRIES_MAX as OUTBOX_ENTRIES_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt import lifecycle, queries
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.message.field_types import Table
 from node.protocols.mqtt.session.delivery import fan_out, outbound, session_consumer, share_consumer
@@ -62,8 +61,6 @@ class Mqtt(Part):
 
     `witnessed` is the filter of two queues. Only other topics can go to clean sessions alone.
     """
-
-    since = Behaviour.RELEASE_0_5
 
     def __init__(self, run: Run) -> None:
         super().__init__(run)

@@ -16,7 +16,7 @@ def a_local_reader_is_not_woken(patch: Patch) -> None:
 
 
 def a_window_opens_before_the_last_report(patch: Patch) -> None:
-    patch.setattr(LocalReader, "report", lambda _reader, **_: None)
+    patch.setattr(LocalReader, "report", lambda _reader: None)
 
 
 def a_report_passes_a_message(patch: Patch) -> None:

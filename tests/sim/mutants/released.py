@@ -2,7 +2,8 @@
 
 import pytest
 
-from node.broker.version import NEWEST, Capability
+from node.broker.effects import PendingSupply
+from node.broker.queues.handlers import internal
 from node.links.amqp.stream_cursor import StreamCursor
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.session.topology.queue_creation import QueueCreator
@@ -39,8 +40,8 @@ def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
 
 
 @found_as("drained too early")
-def a_node_guesses_when_a_drain_is_over(patch: Patch) -> None:
-    patch.setattr(Capability, "DRAIN_POINTS", NEWEST + 1)
+def a_drain_ends_after_its_first_round(patch: Patch) -> None:
+    patch.setattr(internal, "pending_supply_of", lambda *_: PendingSupply.NOTHING)
 
 
 @found_as("out of order")
@@ -65,7 +66,7 @@ EXPIRY_MUTANTS = [(a_passive_declaration_renews_nothing, 22)]
 
 RESTORED_LINK_MUTANTS = [(a_link_names_a_message_by_its_offset_alone, 3)]
 
-PULL_MUTANTS = [(a_node_guesses_when_a_drain_is_over, 1)]
+PULL_MUTANTS = [(a_drain_ends_after_its_first_round, 1)]
 
 REPEAT_MUTANTS = [
     (a_repeat_at_qos_2_follows_a_newer_message, 1),

@@ -3,8 +3,6 @@
 from typing import Any
 
 from cluster.recovery import participant
-from cluster.replication.group import Group
-from cluster.replication.rollback import ORIGIN
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt import deliveries, lifecycle
@@ -59,16 +57,6 @@ def queues_remember_the_numbers_of_a_shard_that_went_back(patch: Patch) -> None:
     patch.setattr(commands, "drop_all_sources", commands.tick)
 
 
-@found_as("lost")
-def a_copy_of_an_old_release_is_told_before_its_upgrade(patch: Patch) -> None:
-    propose = Group.propose_version
-    patch.setattr(
-        Group,
-        "propose_version",
-        lambda group, number: not group.origins.get(ORIGIN)[1] and propose(group, number),
-    )
-
-
 @found_as("duplicate: MqttSubscriber")
 def a_planned_switch_counts_as_a_rollback(patch: Patch) -> None:
     restored_rows = backups.restored_rows
@@ -82,7 +70,6 @@ MUTANTS = [
     (a_stream_gives_out_lost_offsets, 1),
     (each_restore_of_a_backup_skips_the_same_offsets, 5),
     (a_recovery_tells_no_shard, 6),
-    (a_copy_of_an_old_release_is_told_before_its_upgrade, 14),
     (a_planned_switch_counts_as_a_rollback, 3),
 ]
 SOURCE_MUTANTS = [(queues_remember_the_numbers_of_a_shard_that_went_back, 1)]

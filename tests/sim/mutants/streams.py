@@ -109,15 +109,6 @@ def retention_drops_one_more(patch: Patch) -> None:
     )
 
 
-def an_empty_stream_counts_as_drained(patch: Patch) -> None:
-    original = Queue.is_drained
-    patch.setattr(
-        Queue,
-        "is_drained",
-        lambda queue: original(queue) if stream_of(queue) is None else not queue.waiting_count,
-    )
-
-
 def a_filter_judges_a_slice_by_its_first_message(patch: Patch) -> None:
     original = codec.match_header
     patch.setattr(
@@ -140,5 +131,3 @@ MUTANTS = [
     (a_filter_judges_a_slice_by_its_first_message, 2),
 ]
 """Each with a seed that notices it."""
-
-DELAYED_MUTANTS = [(an_empty_stream_counts_as_drained, 1)]

@@ -12,7 +12,6 @@ from typing import Any
 from unittest.mock import patch
 
 from node.broker.queues.streams import local_reading
-from node.broker.version import Behaviour
 from node.session.delivery import local_reader, shared_chunks
 from node.session.delivery.consumer import NO_CREDIT
 from node.session.delivery.local_reader import LocalReader
@@ -95,8 +94,6 @@ class Reader(StreamActor):
 
 class LocalReaders(Part):
     """It must precede `protocol`, so that it settles later. `seen` is like `StreamProtocol.read`."""
-
-    since = Behaviour.RELEASE_1_0
 
     def __init__(self, run: Run, rng: random.Random, protocol: StreamProtocol) -> None:
         super().__init__(run)

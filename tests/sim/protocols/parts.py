@@ -7,7 +7,6 @@ from unittest.mock import patch
 
 from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.state.queue import Queue
-from node.broker.version import Behaviour
 from tests.sim.checks.history import require
 from tests.sim.clients.actors import Actor
 from tests.sim.faults.injector import BadTopology
@@ -18,8 +17,6 @@ SERVICE_MS_MAX = 30_000
 
 
 class Amqp10(Part):
-    since = Behaviour.RELEASE_0_5
-
     @contextmanager
     def patches(self) -> Iterator[None]:
         with (
@@ -61,8 +58,6 @@ class Amqp10(Part):
 
 
 class Stomp(Part):
-    since = Behaviour.RELEASE_0_5
-
     def cast(self) -> list[Actor]:
         self._senders = [stomp.Sender(self.run)]
         if "mistaken clients" in self.run.traits:

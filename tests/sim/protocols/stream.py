@@ -19,7 +19,6 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import groups, merging, readers
-from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.protocols.stream.options import StreamOptions
 from node.protocols.stream.session.session import StreamSession
@@ -282,8 +281,6 @@ class StreamProtocol(Part):
     read: by offset, the message and its second.
     cancelled: by the number of a member that the group has cancelled, its node.
     """
-
-    since = Behaviour.RELEASE_1_0
 
     def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run)

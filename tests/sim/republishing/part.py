@@ -7,7 +7,6 @@ import random
 from collections.abc import Iterator
 
 from node.broker.queues.state.books import LOSS_EXITS
-from node.broker.version import Behaviour
 from tests.sim.checks.history import require
 from tests.sim.clients.actors import Actor
 from tests.sim.links.hops import Hop, Stage
@@ -21,8 +20,6 @@ from tests.sim.run import Run
 
 class Republishing(Part):
     """It stands behind `links`, which runs its links among the others. `crossing`: see `Circuit`."""
-
-    since = Behaviour.RELEASE_1_1
 
     def __init__(self, run: Run, rng: random.Random, links: Links, crossing: type[Hop] | None) -> None:
         super().__init__(run)

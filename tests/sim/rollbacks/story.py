@@ -11,7 +11,6 @@ from collections.abc import Callable
 from functools import partial
 
 from cluster.replication.envelope import Envelope
-from node.broker.version import Behaviour
 from tests.cluster.standby.following import follow, standby
 from tests.node.parts import groups_of
 from tests.sim import recovery
@@ -38,7 +37,7 @@ Owed = list[set[int]]
 
 
 class Story:
-    """The seed chooses the first rollback in turn. Some clusters that are copied still run release 1.0."""
+    """The seed chooses the first rollback in turn. Some clusters that are copied still run the last release."""
 
     def __init__(self, seed: int, *, keep_trace: bool) -> None:
         self._rng = rng = random.Random(f"rollbacks of {seed}")
@@ -47,7 +46,7 @@ class Story:
         nodes = rng.choice((1, 1, 3)) if seed % 3 else rng.choice((3, 3, 4))
         is_old = seed % 3 > 0 and rng.random() < 0.2
         self.report, self._keep_trace = Report(seed, changes=Counter()), keep_trace
-        self._use(SimCluster(seed, nodes, 2, is_upgraded=is_old, old_version=Behaviour.RELEASE_1_0))
+        self._use(SimCluster(seed, nodes, 2, is_upgraded=is_old))
         self._flows = [clients.Flow() for _ in CASTS]
         self._clients = [
             kind(flow, rng) for flow, cast in zip(self._flows, CASTS, strict=True) for kind in cast

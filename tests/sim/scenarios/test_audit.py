@@ -176,21 +176,6 @@ def test_purge_without_an_answer_is_made_before_its_connection_closes_and_an_emp
     assert (count_orders(cluster), count_intents(cluster)) == (0, 0)
 
 
-def test_purge_beside_the_last_release_has_its_record_without_an_intent() -> None:
-    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_1)
-    wait(cluster, 1_500)
-    client = client_of(cluster, 1)
-    declare(cluster, client, "orders", durable=True)
-    assert publish(cluster, client, "orders", 3) == [True] * 3
-    client.amqp.purge(1, "orders")
-    client.flush()
-    deadline_ms = cluster.world.now_ms + 1_000
-    while "QueuePurgeOk" not in str(client.events):
-        assert cluster.world.now_ms < deadline_ms and count_intents(cluster) == 0
-        cluster.world.run(steps=1)
-    assert [each["messages"] for each in audit_at(cluster, 2, "name=orders&action=purged")] == [3]
-
-
 def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_replica(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -237,12 +222,13 @@ def test_flood_through_all_nodes_spares_what_others_did_before_and_after_an_upgr
     )
     cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
     wait(cluster, 1_500)
+    flood(cluster, "anna", 18)
+    wait(cluster, 3_000)
     for node in (1, 2, 3):
-        flood(cluster, "anna", 6)
         cluster.crash(node)
+    for node in (1, 2, 3):
         cluster.world.start(node)
-        wait(cluster, 3_000)
-    assert cluster.cores[1].has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
+    wait(cluster, 3_000)
     flood(cluster, "anna", 6)
     before = audit_at(cluster, 1, "user=anna")
     assert len(before) == 24 and cluster.cores[1].shards[AUDIT_SHARD].has_queue(
@@ -271,23 +257,3 @@ def test_drain_and_removal_of_a_node_are_recorded() -> None:
         (None, "node 'n4': removed (drained)"),
         ("guest", "drain the nodes ['n4']"),
     ]
-
-
-def test_cluster_with_an_older_release_only_logs() -> None:
-    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_0_5)
-    wait(cluster, 1_500)
-    lines: list[str] = []
-    cluster.cores[1].loops.auditor.write = lambda line, _is_minor: lines.append(line)
-    client = client_of(cluster, 1)
-    declare(cluster, client, "orders", durable=True)
-    client.amqp.delete(1, "orders")
-    await_answer(cluster, client, methods.QueueDeleteOk)
-    (line,) = lines
-    assert line.startswith(
-        "user 'guest' requested a change: queue 'orders' in vhost '/': deleted, with 0 messages"
-    )
-    entries = cluster.replicas(METADATA_GROUP)[1]
-    assert not entries.machine.audit.outboxes.by_stream
-    assert cluster.cores[1].loops.auditor.prefix_with_actor(changes.add_vhost(0, "v")) == changes.add_vhost(
-        0, "v"
-    )

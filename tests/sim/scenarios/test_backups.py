@@ -11,7 +11,6 @@ from tests.amqp_client import Received
 from tests.node.parts import backups_of, groups_of, health_of, replica_at
 from tests.sim import workloads
 from tests.sim.backups import RestoredCluster, Taken, begin, finish
-from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut
 from tests.sim.scenarios.backed_up import Load, holds_nothing
 from tests.sim.scenarios.members import settle
@@ -80,13 +79,6 @@ def test_node_without_a_majority_freezes_nobody_and_says_why() -> None:
     with pytest.raises(BackupFailed, match="reaches no leader of, or lags behind in, groups 0, 1, 2, 3"):
         finish(cluster, 1, backup)
     assert not backups_of(cluster.cores[1]).running
-
-
-def test_cluster_in_an_upgrade_refuses() -> None:
-    cluster = SimCluster(1, is_upgraded=True)
-    wait(cluster, 1_500)
-    with pytest.raises(BackupFailed, match="finish the upgrade"):
-        begin(cluster, 1)
 
 
 @pytest.mark.parametrize("reason", ["read nothing", "low on disk", "logs grew"])

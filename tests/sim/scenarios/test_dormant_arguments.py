@@ -3,15 +3,13 @@
 import pytest
 
 from cluster.replication.group import Group
-from cluster.replication.version import FIRST
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.version import NEWEST, Behaviour
-from node.session.topology.declare import VERSION_WAIT_MS_MAX
 from tests.amqp_client import ChannelGone, Received
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.dormant_arguments import await_arguments, change, restart
+from tests.sim.scenarios.dormant_arguments import change, restart
 from tests.sim.scenarios.moving import arrive, begin
 from tests.sim.steps import client_of, declare, record_of, step, wait
 
@@ -44,23 +42,16 @@ def test_stored_argument_is_dormant_until_it_is_switched_on(monkeypatch, is_meta
                 (group.id == METADATA_GROUP) == is_metadata_first and propose(group, number)
             ),
         )
-        halfway.setattr("node.control.reconciler.Reconciler.tick", lambda _: False)
         restart(cluster)
         assert (cluster.cores[1].metadata.version == NEWEST) is is_metadata_first
-        assert delivered_of_three(cluster) == 3
-        policy = changes.set_policy(0, "/", "p", pattern="late", definition={"max-length": 9})
-        cluster.cores[1].submit(METADATA_GROUP, policy)
-        declare(cluster, client_of(cluster, 1), "late", RATE, durable=True)
-        wait(cluster, VERSION_WAIT_MS_MAX)
-        assert delivered_of_three(cluster, "late") == 3
-    wait(cluster, 200)
+    wait(cluster, 2_000)
+    assert delivered_of_three(cluster) == 3
     client = client_of(cluster, 1)
     for arguments in (RATE, {}, {"x-delivery-rate": 5}, {"x-key-max-unacked": 1}):
         declare(cluster, client, "q", arguments, durable=True)
     declare(cluster, client, "late", RATE, durable=True)
     assert not any(isinstance(each, ChannelGone) for each in client.events)
-    await_arguments(cluster, "late")
-    assert delivered_of_three(cluster, "late") == (1 if is_metadata_first else 3)
+    assert delivered_of_three(cluster, "late") == 1
 
     change(cluster, {"x-max-length": 100})
     arrive(cluster, begin(cluster)[1])
@@ -80,13 +71,3 @@ def test_disconnected_timeout_of_an_old_policy_reaches_only_new_queues():
     restart(cluster)
     declare(cluster, client_of(cluster, 1), "new", {}, durable=True)
     assert [record_of(cluster, name).settings.disconnected_timeout_ms for name in ("old", "new")] == [0, 9]
-
-
-def test_first_queue_of_a_new_cluster_is_no_old_one(monkeypatch):
-    cluster = Fleet(1, shards=1, upgraded_from=FIRST).cluster
-    with monkeypatch.context() as beginning:
-        beginning.setattr(Group, "propose_version", lambda *_: False)
-        restart(cluster)
-        declare(cluster, client_of(cluster, 1), "q", RATE, durable=True)
-    wait(cluster, 200)
-    assert delivered_of_three(cluster) == 1

@@ -7,7 +7,6 @@ import pytest
 
 from cluster.raft.rpc import ReadIndex
 from cluster.types import METADATA_GROUP
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import AmqpClient, ChannelGone, Received, Replied
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
@@ -18,8 +17,8 @@ from tests.sim.scenarios.latency import answer_ms, took_ms
 class Scene:
     """Queue `q` is bound to exchange `x`, and all nodes know that. A client of its leader has declared them."""
 
-    def __init__(self, *, upgraded_from: int = 0, **arguments: Any) -> None:
-        self.fleet = fleet = Fleet(upgraded_from=upgraded_from)
+    def __init__(self, **arguments: Any) -> None:
+        self.fleet = fleet = Fleet()
         self.arguments = arguments
         self.owner = fleet.amqp(1)
         self.declare(self.owner.amqp)
@@ -106,14 +105,6 @@ def test_each_habit_takes_what_it_must(node: int) -> None:
     assert isinstance(got, Received) and cost == {"shard entries": 1}
     (gone,), cost = scene.ask(client, lambda amqp: amqp.declare(2, "missing", passive=True))
     assert (gone.reply_code, cost) == (404, {})
-
-
-def test_beside_an_older_release_the_lease_proves_nothing() -> None:
-    scene = Scene(upgraded_from=Behaviour.RELEASE_0_5)
-    assert scene.ask(scene.others[0], scene.declare)[1]["metadata entries"] == 3
-    assert (
-        scene.ask(scene.others[0], lambda amqp: amqp.declare(1, "q", passive=True))[1]["metadata reads"] == 1
-    )
 
 
 def test_a_get_finds_a_confirmed_message_that_its_node_lacks() -> None:

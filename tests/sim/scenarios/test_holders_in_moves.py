@@ -7,8 +7,6 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.queues.moves.states import MoveStates
-from node.broker.version import Behaviour
 from node.control.queue_moves import coordinator
 from node.control.queue_moves.copy_sender import CopySender
 from node.protocols.amqp091.wire import methods
@@ -17,12 +15,10 @@ from node.session.delivery.fanouts import Fanouts
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, ConnectionGone, Received, Replied
-from tests.broker.queues.copying import seal_queue
 from tests.node.parts import consumers_of, known_leader
-from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
-from tests.sim.scenarios.moving import Stream, arrive, begin, filled
+from tests.sim.scenarios.moving import arrive, begin, filled
 from tests.sim.steps import client_of, declare, record_of, step, until, wait
 
 
@@ -210,22 +206,6 @@ def test_message_of_a_fanout_that_waits_for_its_turn_follows_its_queue(monkeypat
     )
     arrive(cluster, begin(cluster)[1])
     assert received(client) == [(7, False)]
-
-
-def test_clients_follow_an_empty_queue_that_a_leader_of_release_1_0_moves():
-    cluster = Fleet(shards=2, upgraded_from=Behaviour.RELEASE_1_0).cluster
-    client, core = client_of(cluster, 2), cluster.cores[1]
-    declare(cluster, client, "q", durable=True)
-    stream, record = Stream(client, client_of(cluster, 2)), record_of(cluster)
-    uid, source, target = record.uid, record.group, 3 - record.group
-    wait(cluster, 100)
-    core.submit(METADATA_GROUP, changes.begin_queue_cutover(0, uid, source=source, target=target))
-    until(cluster, lambda: len(core.shards[source].state_of(MoveStates).get(uid).nodes) == 3)
-    until(cluster, lambda: counts_of(cluster, uid)[:2] == (0, 0))
-    core.submit(source, seal_queue(0, uid, core.metadata.moves.last(uid).id, target))
-    until(cluster, lambda: record_of(cluster).group == target)
-    wait(cluster, 500)
-    stream.check()
 
 
 def test_late_ack_of_a_getter_that_was_given_up_settles_no_other_message(monkeypatch):

@@ -3,7 +3,6 @@
 import pytest
 
 from cluster.backup.stream import BackupFailed
-from cluster.replication import version
 from cluster.types import EntryKind
 from node.control import hollower
 from tests.amqp_client import Received
@@ -136,18 +135,6 @@ def test_full_entries_are_read_once():
     declare(cluster, client, "other", durable=True)
     compact(cluster)
     assert WHOLE_BYTES < cluster.cores[1].loops.hollower.read_bytes < 1.1 * WHOLE_BYTES
-
-
-def test_nothing_is_hollowed_while_an_older_release_may_read_it():
-    cluster = SimCluster(1, 1, 1, is_upgraded=True, old_version=version.RELEASE_0_4)
-    wait(cluster, 1_500)
-    purge(cluster, fill(cluster))
-    assert stored_bytes(cluster, 1) > WHOLE_BYTES
-    cluster.crash(1)
-    cluster.world.start(1)
-    wait(cluster, 5_000)
-    assert stored_bytes(cluster, 1) < 1_500
-    assert consume(cluster, 1) == SLOW
 
 
 def test_a_snapshot_brings_hollow_entries():

@@ -8,10 +8,9 @@ import pytest
 from cluster.cluster_time import TICK_MS
 from cluster.membership.invalidations import LAGGING_PEER_WAIT_TICKS
 from cluster.membership.metadata_lease import promise_duration_ms
-from cluster.replication.envelope import HealthReport, Invalidate, InvalidateReply
+from cluster.replication.envelope import Invalidate, InvalidateReply
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueUnbind
 from tests.amqp_client import ChannelGone, Confirmed, Received
 from tests.node.parts import health_of, replica_at, requests_of
@@ -47,8 +46,8 @@ def counts(fleet: Fleet, client: SimClient, *queues: str) -> list[int]:
 class Scene:
     """A writer at the metadata's leader, and a publisher at another node. Queue `old` is bound, `new` is not."""
 
-    def __init__(self, nodes: int = 3, upgraded_from: int = 0) -> None:
-        self.fleet = fleet = Fleet(nodes, upgraded_from=upgraded_from)
+    def __init__(self, nodes: int = 3) -> None:
+        self.fleet = fleet = Fleet(nodes)
         self.leader = replica_at(fleet.cores[1], METADATA_GROUP).leader
         self.node, self.third, *_ = [node for node in fleet.cores if node != self.leader]
         self.writer, self.publisher = fleet.amqp(self.leader), fleet.amqp(self.node)
@@ -262,68 +261,6 @@ def test_further_change_needs_no_invalidation_for_the_leader_and_gets_one_reply_
         scene.publisher.amqp.bind(1, "new", "amq.direct", str(number))
         assert answer_ms(fleet, scene.publisher) <= ROUND_MS
     assert sent[Invalidate] < sent[InvalidateReply] <= 20
-
-
-def test_nodes_of_an_older_release_get_no_invalidation() -> None:
-    fleet, sent = Fleet(upgraded_from=Behaviour.RELEASE_0_5), Counter()
-    fleet.cluster.crash(1)
-    fleet.world.start(1)
-    fleet.wait(GRACE_MS)
-    fleet.world.on_send.append(lambda _, envelope: sent.update(map(type, envelope.peer_messages)))
-    client = fleet.amqp(1)
-    client.amqp.declare(1, "q", durable=True)
-    answer_ms(fleet, client)
-    assert sent[Invalidate] == 0
-
-
-def upgrade(fleet: Fleet, node: int) -> None:
-    fleet.cluster.crash(node)
-    fleet.world.start(node)
-    fleet.wait(2 * GRACE_MS)
-
-
-def test_a_node_that_has_missed_the_upgrade_to_leases_needs_promises_too() -> None:
-    scene = Scene(upgraded_from=Behaviour.RELEASE_0_5)
-    fleet = scene.fleet
-    upgrade(fleet, scene.leader)
-    upgrade(fleet, scene.node)
-    scene.withhold_metadata(20 * GRACE_MS)
-    upgrade(fleet, scene.third)
-    lagging, writer = fleet.cores[scene.node], fleet.cores[scene.third]
-    assert lagging.metadata.version < Behaviour.RELEASE_1_0 <= writer.metadata.version
-    fleet.world.isolate(scene.node)
-    change_ms(fleet, scene.third, lambda id_: changes.set_permissions(id_, "guest", "/", ".*", "^$", ".*"))
-    fleet.world.heal()
-    fleet.wait(2 * GRACE_MS)
-    assert len(health_of(lagging).detector.contacts) == 2
-    assert not lagging.lease.is_valid
-    took_ms(fleet, lambda: lagging.lease.is_valid, 20 * GRACE_MS)
-    assert lagging.metadata.version == writer.metadata.version
-
-
-def test_a_peer_that_names_no_version_upholds_a_lease_by_contact() -> None:
-    """The first release names none, and sends no reports."""
-
-    def drop_reports(_sim, envelope):
-        envelope.peer_messages = [each for each in envelope.peer_messages if type(each) is not HealthReport]
-
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_0_3)
-    fleet.world.on_receive.append(drop_reports)
-    upgrade(fleet, 1)
-    fleet.kill(3)
-    fleet.cores[1].peer_up(2, fleet.world.nodes[2].boot, 0)
-    fleet.wait(2 * GRACE_MS)
-    assert fleet.cores[1].lease.is_valid
-
-
-@pytest.mark.parametrize("is_peer_upgraded", [False, True])
-def test_one_peer_of_either_release_upholds_a_lease_during_an_upgrade(is_peer_upgraded: bool) -> None:
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_0_5)
-    upgrade(fleet, 1)
-    upgrade(fleet, 2)
-    fleet.kill(3 if is_peer_upgraded else 2)
-    assert fleet.cores[1].metadata.version < Behaviour.RELEASE_1_0
-    assert fleet.cores[1].lease.is_valid
 
 
 @pytest.mark.parametrize("session", ["clean", "kept", "shared"])

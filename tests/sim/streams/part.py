@@ -17,7 +17,6 @@ from node.broker.queues.state.runs import LOG_INDEX, OFFSET
 from node.broker.queues.streams import merging, readers
 from node.broker.queues.streams.commands import Seek, Whence, truncate
 from node.broker.queues.streams.stream import Stream
-from node.broker.version import Behaviour
 from node.control import jobs, merger
 from node.core import NodeCore
 from node.message.field_types import Table
@@ -54,8 +53,6 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 
 
 class Streams(Part):
-    since = Behaviour.RELEASE_0_5
-
     def __init__(self, run: Run, rng: random.Random) -> None:
         super().__init__(run)
         self._chance = rng

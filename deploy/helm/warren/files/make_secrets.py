@@ -3,7 +3,7 @@
 make_secrets.py CREDENTIALS_DIRECTORY MOUNTS_DIRECTORY SECRET...
 
 Each SECRET is a manifest in JSON, in which an empty value stands for a random one. It needs only the standard library,
-because it also runs in the images of earlier releases.
+because it must run in whichever image the values name.
 """
 
 import http.client

@@ -1,6 +1,7 @@
 {{/*
-`helm upgrade --reuse-values` takes the defaults of the installed chart, not those of this one. So a value that the first
-release did not have may be missing: templates write (.Values.tls).existingSecret, and repeat its default.
+`helm upgrade --reuse-values` takes the defaults of the installed chart, not those of this one, and hands them on to the
+next upgrade. So a value that the first release did not have may be missing: templates write (.Values.tls).existingSecret,
+and repeat its default.
 */}}
 
 {{- define "warren.name" -}}

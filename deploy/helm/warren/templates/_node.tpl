@@ -7,16 +7,6 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 
 {{- define "warren.nodeEnv" -}}
 {{- $settings := .Values.settings | default dict | deepCopy -}}
-{{- /* Nodes get a renamed setting under its old name, which the images of earlier releases know too. */ -}}
-{{- range $name, $old := dict "oauth_ca_file" "oauth_authority_file" -}}
-{{- with get $settings $name -}}
-{{- if ne (toString .) (get $settings $old | default . | toString) -}}
-{{- fail (printf "settings.%s and its old name settings.%s have different values: remove one of them" $name $old) -}}
-{{- end -}}
-{{- $_ := set $settings $old . -}}
-{{- end -}}
-{{- $_ := unset $settings $name -}}
-{{- end -}}
 {{- /* Stream clients connect to the address that a node names. That of the Service outlives any pod. */ -}}
 {{- if (.Values.stream).enabled -}}
 {{- $advertised := dict
@@ -84,7 +74,7 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 - name: WARREN_TLS_KEY_FILE
   value: {{ include "warren.tlsFile" (list . "key") }}
 {{- if .Values.tls.clientCertificates }}
-- name: WARREN_TLS_AUTHORITY_FILE
+- name: WARREN_TLS_CA_FILE
   value: {{ include "warren.tlsFile" (list . "ca") }}
 {{- end }}
 {{- if .Values.tls.betweenNodes }}
@@ -92,7 +82,7 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   value: {{ include "warren.tlsFile" (list . "certificate") }}
 - name: WARREN_CLUSTER_KEY_FILE
   value: {{ include "warren.tlsFile" (list . "key") }}
-- name: WARREN_CLUSTER_AUTHORITY_FILE
+- name: WARREN_CLUSTER_CA_FILE
   value: {{ include "warren.tlsFile" (list . "ca") }}
 {{- end }}
 {{- end }}
@@ -132,12 +122,11 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 - name: WARREN_DEFINITIONS
   value: /definitions/{{ include "warren.definitionsKey" . }}
 {{- end }}
-{{- /* Only if needed: images of earlier releases refuse it. */}}
 {{- if and (gt (include "warren.processes" . | int) 1) (not (hasKey $settings "processes")) }}
 - name: WARREN_PROCESSES
   value: {{ include "warren.processes" . | quote }}
 {{- end }}
-{{- /* The image's entrypoint makes settings of these. Images of earlier releases would refuse them as WARREN_ variables. */}}
+{{- /* The image's entrypoint makes settings of these. A WARREN_ variable of `settings` or `envFrom` takes precedence. */}}
 {{ include "warren.fieldVariable" (list "POD_HOST" "spec.nodeName") }}
 {{ include "warren.fieldVariable" (list "POD_ZONE" "metadata.labels['topology.kubernetes.io/zone']") }}
 - name: POD_ZONE_FILE
@@ -148,8 +137,8 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 - name: POD_ADVERTISE
   value: $(WARREN_NAME).{{ include "warren.nodesDomain" . }}:7672
 {{- end }}
-{{- /* Kubernetes refuses to apply a variable twice, and `rejoin` has no effect any more. */}}
-{{- range $name, $value := omit $settings "rejoin" }}
+{{- /* Kubernetes refuses to apply a variable twice. */}}
+{{- range $name, $value := $settings }}
 {{- if not (has $name $own) }}
 - name: WARREN_{{ upper $name }}
   value: {{ ternary (join "," $value) (include "warren.text" $value) (kindIs "slice" $value) | quote }}

@@ -1,13 +1,6 @@
 {{- /* Nothing in the pod template may depend on replicaCount or cluster.replicas: a change of it restarts all pods. */ -}}
-{{- $settings := .Values.settings | default dict -}}
 {{- $envFrom := include "warren.list" (list . "envFrom") | fromJsonArray -}}
 {{- $initContainers := include "warren.list" (list . "initContainers") | fromJsonArray -}}
-{{- $flags := list -}}
-{{- range include "warren.ownSettings" . | splitList " " -}}
-{{- if hasKey $settings . -}}
-{{- $flags = append $flags (printf "--%s=%s" (replace "_" "-" .) (include "warren.text" (get $settings .))) -}}
-{{- end -}}
-{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -117,10 +110,6 @@ spec:
       containers:
         - name: warren
           {{- include "warren.container" . | nindent 10 }}
-          {{- with $flags }}
-          # Chart 0.1.0 had these variables twice. The patch of an upgrade that removes one of the two removes both.
-          args: {{- prepend . "serve" | toYaml | nindent 12 }}
-          {{- end }}
           env: {{- include "warren.nodeEnv" . | nindent 12 }}
           {{- with $envFrom }}
           envFrom: {{- toYaml . | nindent 12 }}

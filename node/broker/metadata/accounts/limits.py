@@ -12,7 +12,6 @@ from typing import Any
 from node.broker.metadata.records import Limits, Scope
 from node.broker.quantities import write_rate
 from node.broker.queue_arguments import rate_interval_ns
-from node.broker.version import Behaviour, Capability
 from node.errors import NotAllowed, PreconditionFailed
 from node.units import format_rate, format_size, has_unit, parse_rate, parse_size
 
@@ -70,12 +69,6 @@ def publish_rate_per_s(limits: Limits) -> int | Fraction:
 
 def has_any_limit(limits: Limits) -> bool:
     return any(isinstance(value, str) or value >= 0 for value in limits.values())
-
-
-def version_of_limits(limits: Mapping[str, Any]) -> Behaviour:
-    """What all nodes must support before they get these normalized limits. Older ones can only compare numbers."""
-    has_period = _is_stored_rate(PUBLISH_RATE, limits.get(PUBLISH_RATE))
-    return Capability.RATE_PERIODS if has_period else Capability.PARAMETERS
 
 
 def spell_limit(name: str, value: Any) -> str:

@@ -17,7 +17,6 @@ from cryptography.hazmat.primitives.kdf.argon2 import Argon2id
 from node.broker.metadata.accounts import mosquitto_hashes
 from node.broker.metadata.accounts.mosquitto_hashes import MOSQUITTO
 from node.broker.metadata.records import UserRecord
-from node.broker.version import Behaviour, Capability
 from node.errors import PreconditionFailed
 
 SALT_SIZE_BYTES = 16
@@ -158,13 +157,6 @@ def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT_ALGORITHM) -> tuple
     ):
         raise PreconditionFailed(f"the password hash is not a hash of {algorithm}")
     return salt, _with_algorithm(algorithm, digest)
-
-
-def required_version(algorithm: str) -> Behaviour:
-    """From which on all nodes can check a password that is hashed like this."""
-    if algorithm == PBKDF2:
-        return Capability.PBKDF2_HASHES
-    return Capability.MOSQUITTO_ACCOUNTS if algorithm == MOSQUITTO else Capability.DEFINITIONS
 
 
 def export_hash(user: UserRecord) -> tuple[str, str]:

@@ -21,10 +21,6 @@ from node.errors import AccessRefused, NotAllowed, PreconditionFailed
 OLD_PATTERN_SIZE_MAX: Final = 255
 """Characters of a pattern before `Behaviour.RELEASE_0_4`."""
 
-_REGEX_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
-_NEW_SYNTAX: Final = re.compile(
-    r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\{,|\\[dws]-[^\[]*\]"
-)
 _SYNTAX_NEEDING_DFA: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
 """Python would be slow with it, or read it in another way than PCRE."""
 _LITERAL_PREFIX_PATTERN: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]|\[\.\]){1,255})(\$|\.\*|)", re.ASCII)
@@ -42,19 +38,6 @@ def check_pattern_sizes(*patterns: str, version: int) -> None:
     size_max = PATTERN_SIZE_MAX if version >= Behaviour.RELEASE_0_4 else OLD_PATTERN_SIZE_MAX
     if any(len(pattern) > size_max for pattern in patterns):
         raise PreconditionFailed(f"permission pattern longer than {size_max} characters")
-
-
-def needs_new_syntax(*patterns: str) -> bool:
-    """Whether a permission must wait for `Behaviour.RELEASE_0_4`, because older nodes would not understand it.
-
-    A policy never has to wait: its DFA is in the log.
-    """
-    return any(
-        len(pattern) > OLD_PATTERN_SIZE_MAX
-        or _NEW_SYNTAX.search(pattern.removeprefix("(?i)").replace("\\\\", "_"))
-        or _has_inner_lookahead(pattern)
-        for pattern in patterns
-    )
 
 
 def automaton_of(pattern: str, *, is_caseless: bool = False) -> Automaton:
@@ -92,17 +75,6 @@ def allows(pattern: str, name: str) -> bool:
         return not name  # RabbitMQ takes '' for '^$'
     matches = _matcher(pattern)
     return matches is not None and bool(matches(name))
-
-
-def _has_inner_lookahead(pattern: str) -> bool:
-    """Whether a lookahead stands inside a group, or is repeated."""
-    groups: list[bool] = []  # for each open group, whether it is a lookahead
-    for lexeme in _REGEX_TOKEN.findall(pattern):
-        if lexeme.startswith("("):
-            groups.append(lexeme != "(")
-        elif lexeme.startswith(")") and groups and groups.pop() and (groups or lexeme != ")"):
-            return True
-    return False
 
 
 @lru_cache(CACHED_PATTERNS_MAX)

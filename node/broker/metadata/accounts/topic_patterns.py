@@ -11,7 +11,6 @@ from node.broker.metadata.accounts.permissions import (
     allows,
     check_pattern,
     expand_variables,
-    needs_new_syntax,
 )
 from node.broker.metadata.accounts.topic_levels import (
     escape_inner_dots,
@@ -25,7 +24,6 @@ from node.broker.regex.syntax_tree import PatternError, Tree
 from node.broker.regex.template import VARIABLE_PLACEHOLDERS, Template
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule, check_list, is_filter_list
 from node.broker.topics.names import routing_key_of
-from node.broker.version import Behaviour, Capability
 
 ALLOW_ALL: Final = (".*", "^.*", "^.*$")
 CLIENT_ID_VARIABLE: Final = "{client_id}"
@@ -85,17 +83,6 @@ def check_topic_pattern(pattern: str, user: str, vhost: str) -> None:
         check_list(pattern)
     else:
         check_pattern(expand_variables(pattern, user, vhost))
-
-
-def version_of_topic_pattern(pattern: str, user: str, vhost: str) -> Behaviour:
-    """From which on all nodes understand it."""
-    if is_filter_list(pattern):
-        return Capability.MOSQUITTO_ACCOUNTS
-    return (
-        Capability.NEW_PATTERNS
-        if needs_new_syntax(expand_variables(pattern, user, vhost))
-        else Capability.DEFINITIONS
-    )
 
 
 def allows_key(

@@ -25,7 +25,7 @@ from node.broker.queue_arguments import (
     declares_stream,
     version_needed_for,
 )
-from node.broker.version import Behaviour, Capability
+from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
 RETAIN_ACKED_ARGUMENT = "x-retain-acked"
@@ -87,11 +87,9 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
             raise PreconditionFailed(f"Validation failed\n\n{conflict.advice}\n")
 
 
-def version_of_definition(definition: Arguments, *, is_operator: bool = False) -> Behaviour:
+def version_of_definition(definition: Arguments) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
-    version = version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
-    caps_history = is_operator and "retain-acked" in definition
-    return max(version, Capability.LASTING_HISTORY) if caps_history else version
+    return version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:

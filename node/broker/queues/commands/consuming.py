@@ -222,23 +222,17 @@ def range_pairs(ranges: tuple[int, ...]) -> Iterable[Range]:
     return zip(ranges[::2], ranges[1::2], strict=True)
 
 
-def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
+def get_some(
+    request_id: int, session: int, consumer: int, uid: int, more: int, *, settles_on_send: bool = False
+) -> Parts:
     """Take one message (basic.get). The reply is None (the queue is empty), a `GetResult` or a `Rejection`.
 
     Args:
         session: when it ends, the message is ready again.
         consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
             it holds nothing any more, the machine removes it, and its delivery ids start from 1 again.
-    """
-    return frame(CommandKind.GET, GET_STRUCT.pack(request_id, session, consumer, uid))
-
-
-def get_some(
-    request_id: int, session: int, consumer: int, uid: int, more: int, *, settles_on_send: bool = False
-) -> Parts:
-    """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`).
-
-    `settles_on_send` is as in `attach`. An older group must not get it.
+        more: up to so many further messages are read-ahead for the next basic.gets.
+        settles_on_send: as in `attach`.
     """
     more |= settles_on_send * GET_SETTLES_ON_SEND_BIT
     return frame(CommandKind.GET_SOME, GET_SOME_STRUCT.pack(request_id, session, consumer, uid, more))

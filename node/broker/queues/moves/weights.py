@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from heapq import nlargest
 from itertools import chain
 from statistics import fmean
-from typing import TypeVar
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.places import Place
@@ -30,8 +29,6 @@ SHARED_FRACTION_MAX = 0.25
 QUEUE_SCAN_COST = 4
 BLOCK_SCAN_COST = 16
 """To look at a queue with messages, or into a block. To pass over either costs 1."""
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)

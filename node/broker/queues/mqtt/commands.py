@@ -45,7 +45,7 @@ _END_CONNECTION_STRUCT = struct.Struct(">QQQBIQ")
 _FREE_STALE_IDS_STRUCT = struct.Struct(">QQQQ")
 _EVICT_STRUCT = struct.Struct(">QQQ")
 _PIN_QOS_STRUCT = struct.Struct(">QQQb")
-_LIST_STRUCT = struct.Struct(">QQIB")
+LIST_STRUCT = struct.Struct(">QQIB")
 _STORE_RETAINED_STRUCT = struct.Struct(">QQQQQQ")
 _READ_RETAINED_STRUCT = struct.Struct(">QQI")
 _new_tuple = tuple.__new__  # makes a named tuple in a third of the time
@@ -254,7 +254,7 @@ def decode_client(data: bytes, body: int, end: int) -> tuple[int, int, str]:
 def wills_done(last_number: int, *, first_number: int = 0) -> Parts:
     """Remove the wills up to this number from the outbox: they have reached their targets.
 
-    Those before `first_number` stay, which needs `Capability.PAUSED_WILLS`.
+    Those before `first_number` stay (`Behaviour.RELEASE_1_2`).
     """
     body = U64_PAIR.pack(first_number, last_number) if first_number else U64.pack(last_number)
     return frame(CommandKind.WILLS_DONE, body)
@@ -291,23 +291,16 @@ def decode_evict(data: bytes, body: int, end: int) -> tuple[int, int, int]:
     return request_id, session, uid
 
 
-def list_sessions(request_id: int, vhost: int, after: str, count: int) -> Parts:
-    """The reply is bytes for `pages.decode_sessions`: the sessions of the next `count` client ids. Vhost 0: all."""
-    return frame(
-        CommandKind.LIST_SESSIONS, _LIST_STRUCT.pack(request_id, vhost, count, False) + pack_text(after)
-    )
-
-
 def find_session(request_id: int, vhost: int, client_id: str) -> Parts:
-    """Like `list_sessions`, for one client id."""
+    """The reply is bytes for `pages.decode_sessions`: the sessions of this client id. Vhost 0: all."""
     return frame(
-        CommandKind.LIST_SESSIONS, _LIST_STRUCT.pack(request_id, vhost, 1, True) + pack_text(client_id)
+        CommandKind.LIST_SESSIONS, LIST_STRUCT.pack(request_id, vhost, 1, True) + pack_text(client_id)
     )
 
 
 def decode_list_sessions(data: bytes, body: int, end: int) -> tuple[int, int, int, bool, str]:
     """Return (request_id, vhost, count, whether it is `find_session`, client id)."""
-    request_id, vhost, count, is_exact, client_id = decode_texts(_LIST_STRUCT, 1, data, body, end)
+    request_id, vhost, count, is_exact, client_id = decode_texts(LIST_STRUCT, 1, data, body, end)
     return request_id, vhost, count, bool(is_exact), client_id
 
 
@@ -465,12 +458,12 @@ def decode_read_retained(data: bytes, body: int, end: int) -> tuple[int, int, li
 
 def list_topics(request_id: int, vhost: int, prefix: str | None, after: str, count: int) -> Parts:
     """List the levels below `prefix` (None: the first levels). The reply is bytes for `pages.decode_topics`."""
-    head = _LIST_STRUCT.pack(request_id, vhost, count, prefix is not None)
+    head = LIST_STRUCT.pack(request_id, vhost, count, prefix is not None)
     return frame(CommandKind.LIST_TOPICS, head + pack_text(prefix or "") + pack_text(after))
 
 
 def decode_list_topics(data: bytes, body: int, end: int) -> tuple[int, int, str | None, str, int]:
-    request_id, vhost, count, has_prefix, prefix, after = decode_texts(_LIST_STRUCT, 2, data, body, end)
+    request_id, vhost, count, has_prefix, prefix, after = decode_texts(LIST_STRUCT, 2, data, body, end)
     return request_id, vhost, prefix if has_prefix else None, after, count
 
 

@@ -20,7 +20,7 @@ from node.broker.queues.mqtt.wills import NO_SIGN
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, HeldRun
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.runs import COUNT, as_last_attempt, first_part, last_part
-from node.broker.version import Behaviour, Capability
+from node.broker.version import Behaviour
 
 VHOST_DROP_BATCH_MAX = 4096
 """Most sessions, and most retained messages, that one `drop_vhost` removes."""
@@ -277,7 +277,7 @@ def await_will(state: MqttState, meta: ApplyContext, data: bytes, body: int, end
 
 
 def wills_done(state: MqttState, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    if end - body == U64_PAIR.size and state.engine.version >= Capability.PAUSED_WILLS:
+    if end - body == U64_PAIR.size and state.engine.version >= Behaviour.RELEASE_1_2:
         first, last = decode_u64_pair(data, body, end)
     else:
         first, last = 0, decode_u64(data, body, end)

@@ -293,10 +293,9 @@ class FairOrder(KeyOrder):
 
     def next_refill_ns(self, queue: Queue) -> int:
         while record := self._refills.ceiling(b""):
-            refill_ns: int
             refill_ns, key = _REFILL.unpack(record)
             if self._has_ready_messages(queue, key):
-                return refill_ns
+                return int(refill_ns)
             self._refills.discard(record)
         return 0
 

@@ -4,7 +4,7 @@ A message in the history keeps its reference to its entry, and its share of `Que
 """
 
 import struct
-from typing import Final
+from typing import Any, Final
 
 from node.broker.queue_arguments import Settings
 from node.broker.queues import retention
@@ -139,7 +139,7 @@ class ReplayableKind(Kind[Queue, Engine]):
         queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
         self.former_retention_ms, is_ranked = extension
         if rest:
-            fields = (
+            fields: tuple[Any, ...] = (
                 self.history,
                 *_REPLAY_LAYOUT.unpack_from(rest),
                 rest[_REPLAY_LAYOUT.size :],

@@ -12,13 +12,10 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import starmap
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.unused import EMPTY_DICT
-
-Q = TypeVar("Q")
-"""`Queue`, whose module imports this one."""
 
 
 class Exit(IntEnum):

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from heapq import heappop, heappush
-from typing import TypeVar
 
 from node.broker.queues.state.queue import TIME_MAX
 
@@ -10,8 +9,6 @@ STALE_TIMERS_MAX = 10_000
 """Timers that nobody needs any more stay in the heap. Beyond this many, the heap is rebuilt."""
 STALE_KEY_BYTES_MAX = 1 << 20
 """The same in bytes: a key may have 64 KiB, and each stale timer keeps its own copy."""
-
-K = TypeVar("K", int, tuple[int, str])
 
 
 class TimerHeap[K: (int, tuple[int, str])]:

@@ -6,9 +6,7 @@ its own. Any other way to add raises. A checkpoint puts them back into the field
 
 from collections import deque
 from collections.abc import Iterable, MutableSequence
-from typing import Any, Final, NoReturn, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final, NoReturn
 
 FIFO_LIST_LENGTH_MAX: Final = 512
 """An empty deque takes twelve times the memory of a list. Up to this length, a list is as quick at its front."""

@@ -7,7 +7,7 @@ a scan can go on behind any name. Replicas divide their pages differently, and n
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator
 from sys import getsizeof
-from typing import Final, TypeVar
+from typing import Final
 
 from node.sizes import CountedByOwner
 
@@ -23,10 +23,8 @@ _NAME_BYTES: Final = 60
 _VALUE_BYTES: Final = 128
 """A tuple of a number and the time of its last use."""
 
-_Value = TypeVar("_Value", bound=tuple[int, int])
 
-
-class NameTable(dict[bytes, _Value], CountedByOwner):
+class NameTable[Value: tuple[int, int]](dict[bytes, Value], CountedByOwner):
     """Read it like a dict, but change it only with these methods, which count its size and note what is to be saved.
 
     Attributes:
@@ -88,13 +86,13 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
             at += 1
         return names
 
-    def in_order(self) -> Iterator[tuple[bytes, _Value]]:
+    def in_order(self) -> Iterator[tuple[bytes, Value]]:
         """The table may change between two items."""
         names = [b""]
         while names := self.after(names[-1], PAGE_NAMES_MAX):
             yield from ((name, self[name]) for name in names if name in self)
 
-    def put(self, name: bytes, value: _Value) -> None:
+    def put(self, name: bytes, value: Value) -> None:
         if name in self:
             old, number = self[name][0], value[0]
             at = bisect_right(self._page_first_names, name) if self._page_first_names else 0
@@ -114,7 +112,7 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         if self.changed is not None:
             self.changed[name] = None
 
-    def restore(self, name: bytes, value: _Value) -> None:
+    def restore(self, name: bytes, value: Value) -> None:
         """Add a name that is saved."""
         self[name] = value
         self._name_bytes += len(name)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import fields
 from functools import partial
-from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple, Self
 
 from pydantic import (
     BaseModel,
@@ -87,16 +87,15 @@ class Inputs(NamedTuple):
 
 
 INPUTS_BY_HANDLER: Final[dict[object, Inputs]] = {}
-_Handler = TypeVar("_Handler")
 
 
-def takes(
+def takes[Handler](
     body: type[Model] | None = None,
     *,
     query: type[Model] | None = None,
     ranges: tuple[str, ...] = (),
     has_messages: bool = False,
-) -> Callable[[_Handler], _Handler]:
+) -> Callable[[Handler], Handler]:
     """Register the models of a handler for OpenAPI. `ranges` are the prefixes of its `SampleRange`s.
 
     With `has_messages`, the body is no JSON, and the handler gets its bytes: see node/message/dumped.py.
@@ -105,7 +104,7 @@ def takes(
     comes before a 400.
     """
 
-    def register(handler: _Handler) -> _Handler:
+    def register(handler: Handler) -> Handler:
         INPUTS_BY_HANDLER[handler] = Inputs(body, query, ranges, has_messages)
         return handler
 

@@ -10,7 +10,6 @@ from cluster.cluster_time import SKEW_TOLERANCE_MS
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, Object, is_number, takes
 from node.management.api.request import ApiRequest, Tag
@@ -48,7 +47,6 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR, serves_retired=Tr
         A node serves one backup at a time, and answers a second one with 409.
         """
         base = _incremental_base(request.body(BackupBody))
-        await request.require(Capability.BACKUPS)
 
         def on_cut(text: str) -> None:
             request.node.changes.audit_eventually(request.caller, Detail("backup", "taken", text=text))
@@ -74,7 +72,6 @@ class LastBackup(
         body = request.body(CompletedBody)
         if body.lineage.partition("/")[0] != request.node.backups.cluster_id:
             raise errors.bad_request("this backup is of another cluster")
-        await request.require(Capability.BACKUPS)
         now_ms = max(map(request.view.log_time, request.view.cluster.replicas)) + SKEW_TOLERANCE_MS
         time_ms = min(body.time_ms, now_ms)
         if not time_ms <= (last_backup_ms(request.metadata) or 0) <= now_ms:

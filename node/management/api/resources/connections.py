@@ -25,6 +25,7 @@ from node.management.api.responses.pagination import (
     select_columns,
 )
 from node.management.queries import read_row
+from node.management.stats.cluster import split_omitted
 from node.management.stats.deliveries import ConsumerFilter, searchable_names
 from node.management.stats.local import CONNECTION_SEARCH_COLUMNS, DEFAULT_CLOSE_REASON, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
@@ -35,13 +36,13 @@ from node.management.stats.streams import Cursor
 from node.session.clients.client import Row, RowKind
 from node.session.delivery.consumer_ids import shown_id
 from node.session.monitoring.stats import STATES
-from node.system.cooperative import filter_cooperatively, map_cooperatively
+from node.system.cooperative import map_cooperatively
 
 NO_ACCESS = "User not authorised to access object"
 _TRAILING_COLUMNS = (
     "client_address", "client_name", "state", "state_reason", "ack_rate", "oldest_unacked_ms", "without_progress_ms",
 )  # fmt: skip
-"""They follow the fields of earlier releases: scripts count the columns of CSV."""
+"""They come after all other fields, because scripts count the columns of CSV."""
 _CLIENT_NAME_FIELDS = ("user_provided_name", "client_id", "name")
 """The first of these that a connection has is what `sort=client_name` goes by."""
 _STATE_SORT_RANKS = {state: rank for rank, state in enumerate(STATES)}
@@ -66,8 +67,7 @@ class AllConnections(Resource, path="connections"):
         search = search_text(request.query)
         text = search or request.query.get("name", "")
         rows, omitted = await request.node.stats.first_connections(count, text, user, is_search=bool(search))
-        visible = await filter_cooperatively(partial(_may_access, request), rows)
-        return Listing(visible, names=names, omitted=omitted)
+        return Listing(rows, names=names, omitted=omitted)
 
 
 class ConnectionsOfUser(Resource, path="connections/username/{user}"):
@@ -82,12 +82,8 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
         user = request["user"]
         if not request.may_act_for(user, Tag.ADMINISTRATOR):
             return
-        closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", "")))
-        if closed:
+        if await request.node.stats.close_all(user, request.headers.get("X-Reason", "")):
             await _audit_close(request, user, f"closes the connections of {user!r}")
-        for row in await client_rows(request, "connections", user=user):  # those of older releases remain
-            if row["user"] == user and row["name"] not in closed:
-                await close_connection(request, row["name"])
 
 
 class OneConnection(Resource, path="connections/{connection}"):
@@ -201,7 +197,7 @@ def visibility_filter(request: ApiRequest) -> ConsumerFilter:
 
 
 async def _chosen_consumers(request: ApiRequest, visible: ConsumerFilter) -> Listing[Row]:
-    """The nodes send only the rows that the answer needs. Those of older releases send all, and without a state."""
+    """The nodes send only the rows that the answer needs."""
     query, only = request.query, request.params(ConsumerParams).only
     states = only.split(",") if only else []
     if not set(states) <= set(STATES):
@@ -210,21 +206,9 @@ async def _chosen_consumers(request: ApiRequest, visible: ConsumerFilter) -> Lis
     choice = visible._replace(states=states, is_by_state=is_by_state)
     if first := rows_needed({**query, "sort": ""} if is_by_state else query):
         choice = choice._replace(first=first, text=query.get("name", "").lower(), search=search_text(query))
-    reported, vhosts = (
-        await request.node.queries.ask_all(Clients("consumers", choice=choice)),
-        set(visible.vhosts),
-    )
-    omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)
-    rows = await filter_cooperatively(
-        lambda row: isinstance(row, dict) and _may_access(request, row) and _vhost_of(row) in vhosts,
-        reported.rows,
-    )
-    return _consumer_listing(
-        request,
-        rows,
-        select=partial(filter_cooperatively, lambda row: not states or row.get("state") in states),
-        omitted=(sum([each[0] for each in omitted]), sum([each[1] for each in omitted])),
-    )
+    reported = await request.node.queries.ask_all(Clients("consumers", choice=choice))
+    rows, omitted = await split_omitted(reported.rows)
+    return _consumer_listing(request, rows, omitted=omitted)
 
 
 async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
@@ -242,7 +226,6 @@ async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
             "connection": row["channel_details"]["connection_name"],
         }
         for row in await client_rows(request, "consumers", queue=(request.vhost, request["queue"]))
-        if "consumer_id" in row  # older releases do not report it
     }
 
 
@@ -250,7 +233,9 @@ async def _consumers(request: ApiRequest, matches: Callable[[Row], bool], **narr
     return _consumer_listing(request, await client_rows(request, "consumers", matches, **narrowing))
 
 
-def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> Listing[Row]:
+def _consumer_listing(
+    request: ApiRequest, rows: list[Row], omitted: tuple[int, int] = (0, 0)
+) -> Listing[Row]:
     clients: dict[int, SoleClients] = {}
     cursors: dict[tuple[str | None, int], Cursor] = {}
     is_loaded = False
@@ -288,7 +273,7 @@ def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> L
         load,
         prepare_sort=prepare_sort,
         names=searchable_names,
-        **options,
+        omitted=omitted,
     )
 
 
@@ -319,10 +304,10 @@ def _show_consumer(
     timeout_ms = row["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms
     shown = {**with_shown_id(row), "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
-    if active is not None and "consumer_id" in row:
+    if active is not None:
         is_active = (request.view.names.get(active[0]), active[1]) == _consumer_key(row)
         shown |= {"active": is_active, "activity_status": "single_active" if is_active else "waiting"}
-    if "consumer_id" in row and (cursor := cursors.get(_consumer_key(row))) is not None:
+    if (cursor := cursors.get(_consumer_key(row))) is not None:
         shown["stream"] = {"offset": cursor.offset, "lag": cursor.lag, "missed": cursor.missed}
         if cursor.is_standby:
             shown |= {"active": False, "activity_status": "waiting"}
@@ -330,7 +315,7 @@ def _show_consumer(
 
 
 def with_shown_id(row: Row) -> Row:
-    return {**row, "consumer_id": shown_id(row["consumer_id"])} if "consumer_id" in row else row
+    return {**row, "consumer_id": shown_id(row["consumer_id"])}
 
 
 def _queue_of(request: ApiRequest, consumer: Row) -> QueueRecord | None:
@@ -367,7 +352,7 @@ async def _list_clients(
     user: str | None = None,
     searched: Sequence[str] = (),
 ) -> Listing[_PackedRow]:
-    """Connections or channels. The nodes send only what the answer needs, unless they run an older release."""
+    """Connections or channels. The nodes send only what the answer needs."""
     query, omitted = request.query, 0
     if not request.has_tag(Tag.MONITORING):
         if user is not None and not request.may_act_for(user, Tag.MONITORING):
@@ -380,13 +365,12 @@ async def _list_clients(
         nonlocal omitted
         if isinstance(row, int):
             omitted += row
-        elif vhost in (None, row["vhost"]) and user in (None, row["user"]) and _may_access(request, row):
-            shown = _render_row(row)
-            encoded = EncodedRow(dump(select_columns(shown, columns)))
-            return _PackedRow(
-                row["vhost"], row["name"], _sort_value(shown, sort), tuple(map(row.get, searched)), encoded
-            )
-        return None
+            return None
+        shown = _render_row(row)
+        encoded = EncodedRow(dump(select_columns(shown, columns)))
+        return _PackedRow(
+            row["vhost"], row["name"], _sort_value(shown, sort), tuple(map(row.get, searched)), encoded
+        )
 
     sent = (
         None
@@ -394,7 +378,6 @@ async def _list_clients(
         else [
             "vhost",
             "name",
-            "user",
             *searched,
             *(_CLIENT_NAME_FIELDS if sort == "client_name" else ()),
             *["traffic" if each == "message_stats" else each for each in fields],

@@ -5,7 +5,6 @@ from typing import Any
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import LinkAction
-from node.broker.version import Capability
 from node.links.kinds import KINDS
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
@@ -94,7 +93,6 @@ async def apply_link_action(
     request: ApiRequest, vhost: str, component: str, name: str, action: LinkAction
 ) -> None:
     names, links = (vhost, component, name), LinkChanges(request.view, request.caller)
-    await request.require(Capability.LINKS)
     await request.node.changes.catch_up()
     parameter = errors.found_or_404(request.metadata.parameters.get(*names) if component in KINDS else None)
     if action is LinkAction.RESUME and not links.has_links(names):

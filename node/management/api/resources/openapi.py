@@ -164,8 +164,6 @@ def _operation(resource: Resource, method: str) -> Operation:
         operation["responses"]["200"] = operation["responses"]["200"] | {"headers": ETAG_HEADERS}
     elif resource.has_subject:
         operation["parameters"] += CONDITION_PARAMETERS
-    if resource.is_deprecated:
-        operation["deprecated"] = True
     if inputs.has_messages:
         content = {"application/octet-stream": {"schema": STRING | {"format": "binary"}}}
         operation["requestBody"] = {"required": True, "content": content}

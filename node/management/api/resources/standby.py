@@ -7,10 +7,8 @@ from typing import Any, Final
 from pydantic import Field
 
 from cluster.cluster_time import SKEW_TOLERANCE_MS, TICK_MS
-from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.sites import Retirement, Standby
-from node.broker.version import Capability
 from node.control.retiring import ACK_WAIT_MS_MAX
 from node.errors import PreconditionFailed
 from node.management.api import errors
@@ -57,7 +55,6 @@ class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY_
         instant_ms = min(body.instant_ms, view.wall_ms() + SKEW_TOLERANCE_MS)
         standby: Standby | None = request.metadata.standbys.get(name)
         if standby is None or standby.age_ms_max != body.age_ms_max:
-            await request.require(Capability.STANDBYS)
             await request.change(
                 f"standby {name!r}: follows this cluster",
                 lambda request_id: changes.set_standby(request_id, name, instant_ms, body.age_ms_max),
@@ -86,7 +83,6 @@ class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY_T
         """
         body = request.body(RetirementBody)
         _check_cluster_id(request, body.cluster_id)
-        await request.require(Capability.STANDBYS)
         if not (await _retire(request, body, is_final=False)).is_final:
             with suppress(TimeoutError):
                 async with asyncio.timeout(CLIENTS_CLOSE_S_MAX):
@@ -96,8 +92,7 @@ class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY_T
 
     async def delete(self, request: ApiRequest) -> None:
         """Serve clients again. If the successor has been promoted, two clusters then serve the same messages."""
-        if request.view.has_version(METADATA_GROUP, Capability.STANDBYS):
-            await request.change("the retirement of the cluster: cleared", changes.clear_retirement)
+        await request.change("the retirement of the cluster: cleared", changes.clear_retirement)
 
 
 class Promotion(Resource, path="standby/promotion", write_tag=Tag.ADMINISTRATOR, serves_retired=True):

@@ -1,22 +1,18 @@
 """`/api/standby/rounds`: what has changed since the instant that a standby holds."""
 
 import uuid
-from typing import TypeVar
 
 from pydantic import Field
 
 from cluster.backup.manager import ROUND_STALLED_MS_MAX
 from cluster.backup.rounds import BaseCut, PartialCopy, ReceivedUpTo, RoundRequest
 from node.broker.metadata.ancestors import ancestors_of
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.held_answers import ReaderId
-
-T = TypeVar("T", BaseCut, ReceivedUpTo)
 
 
 class PartialBody(Model):
@@ -55,7 +51,6 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
         if body.reader:
             held = held._replace(attempt=body.attempt, broken_attempt=body.broken_attempt, offset=body.offset)
         reader = ReaderId(request.caller.name, body.reader or uuid.uuid4().hex)
-        await request.require(Capability.STANDBYS)
         frames = request.node.backups.round(reader, held, ancestors_of(request.metadata))
         return ByteStream(await anext(frames), frames, ROUND_STALLED_MS_MAX / 1000)
 

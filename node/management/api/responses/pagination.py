@@ -9,7 +9,7 @@ import re
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
-from typing import Any, TypeVar
+from typing import Any
 
 from node.broker.metadata.accounts.permissions import automaton_of
 from node.errors import PreconditionFailed
@@ -31,7 +31,6 @@ LOADED_ROWS_MAX = 2000
 FORMATS = ("csv", "json")
 
 _NUMBER = re.compile("[1-9][0-9]{0,8}")
-Row = TypeVar("Row")
 JsonRow = dict[str, Any]
 
 

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from collections.abc import Callable
 from itertools import chain, compress, repeat
 from operator import attrgetter, itemgetter, lt
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.system.cooperative import (
     BATCH_SIZE,
@@ -20,7 +20,6 @@ SAMPLE_STRIDE: Final = 32
 """One row in this many is sampled."""
 SAMPLES_PER_PIVOT: Final = 16
 """One sample in this many becomes a pivot."""
-Row = TypeVar("Row")
 
 
 async def sorted_cooperatively[Row](

@@ -16,7 +16,6 @@ from node.protocols.amqp091.wire.link_methods import (
 )
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.session.access.access_control import has_tag, require_access
-from node.session.channels.consume import NEEDS_UPGRADE
 from node.session.delivery.stream_reader import StreamReader
 from node.session.interfaces import LINK
 from node.session.pending_requests import Script
@@ -40,13 +39,11 @@ def send_incarnations(channel: AmqpChannel, tag: str) -> None:
     """Tell a new reader of a stream what it has asked for by `INCARNATIONS_ARGUMENT`."""
     reader = channel.consumers.get(tag)
     if isinstance(reader, StreamReader) and channel.holders[reader.id].options.is_pinned:
-        channel.send(LinkIncarnations(reader.incarnations or b"", reader.incarnations is not None))
+        channel.send(LinkIncarnations(reader.incarnations, known=True))
 
 
 def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
     session = channel.session
-    if session.node.metadata.version < Capability.LINKS:
-        raise PreconditionFailed(NEEDS_UPGRADE)
     if channel.wire.confirms is None or not method.low <= method.first <= NUMBER_MAX:
         raise PreconditionFailed(f"numbered messages need confirms, and low <= first <= {NUMBER_MAX}")
     # Such a message may name any exchange, key and user.
@@ -79,7 +76,6 @@ def release(channel: AmqpChannel, method: LinkRelease) -> Script:
     session = channel.session
     yield from require_access(channel, "read", "queue", method.queue)
     record = yield from find_queue(channel, method.queue)
-    if session.node.has_version(record.group, Capability.LINKS):
-        channel.join(record.group)
-        session.context.consumers.submit_settlements(record.group)
-        session.node.submit(record.group, release_link(record.uid, method.link))
+    channel.join(record.group)
+    session.context.consumers.submit_settlements(record.group)
+    session.node.submit(record.group, release_link(record.uid, method.link))

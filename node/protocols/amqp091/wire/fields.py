@@ -5,13 +5,11 @@ type behind this name. So each field is written only once. Bits that follow each
 first (AMQP 4.2.5.2).
 """
 
-from __future__ import annotations
-
 import struct
+from annotationlib import get_annotations
 from collections.abc import Callable
 from dataclasses import dataclass
-from inspect import get_annotations
-from typing import ClassVar, Final, TypeVar, dataclass_transform
+from typing import ClassVar, Final, dataclass_transform
 
 from node.errors import AmqpError, CommandInvalid
 from node.message import codec, field_types
@@ -86,17 +84,15 @@ _DECODERS: Final[dict[str, Callable[[Reader], object]]] = {
     "Longstr": Reader.longstr,
 }
 
-M = TypeVar("M", bound=Method)
-
 
 @dataclass_transform()
-def amqp_method(
+def amqp_method[M: Method](
     name: str, class_id: int, method_id: int, *, synchronous: bool = False, has_content: bool = False
 ) -> Callable[[type[M]], type[M]]:
     """A decorator that makes a dataclass of a method, and registers it under its ids."""
 
     def decorate(source: type[M]) -> type[M]:
-        layout = tuple(get_annotations(source).items())
+        layout = tuple((field, kind.__name__) for field, kind in get_annotations(source).items())
         assert all(kind in FIELD_TYPES for _, kind in layout), f"{name} has a field of an unknown type"
         source.__doc__ = source.__doc__ or name  # or else `dataclass` makes one, which is slow
         method_class = dataclass(slots=True)(source)

@@ -3,8 +3,6 @@
 Clusters of different releases must understand each other, so these methods never change.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from node.protocols.amqp091.wire.fields import Bit, Longlong, Longstr, Method, Shortstr, amqp_method
@@ -41,7 +39,7 @@ class LinkDeliveries(Method):
 class LinkIncarnations(Method):
     """From the server, before basic.consume-ok: pairs of a first offset and an id, 8 bytes each, in ascending order.
 
-    Without `known`, the cluster has not finished its upgrade, and will not cancel the consumer.
+    Without `known`, the server's cluster has not finished its upgrade to release 1.0, and the stream has none yet.
     """
 
     incarnations: Longstr = b""

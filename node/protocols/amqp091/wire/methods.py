@@ -6,8 +6,6 @@ keyword of Python. `failed_class_id` and `failed_method_id` (connection.close an
 reason for the close. Their names in the specification would hide attributes of Method.
 """
 
-from __future__ import annotations
-
 from dataclasses import field
 
 from node.protocols.amqp091.wire.fields import (

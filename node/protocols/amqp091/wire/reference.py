@@ -4,8 +4,6 @@
 `content_frames` is its inverse. Tests compare this module with the compiled one.
 """
 
-from __future__ import annotations
-
 import struct
 from typing import Final, Literal
 

@@ -1,7 +1,5 @@
 """The items that `scan` returns: a tuple for each burst, range of acks, or other frame. Index 0 is its kind."""
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from node.message.published_run import SPECIAL_FLAG, PublishedRun

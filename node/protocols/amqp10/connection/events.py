@@ -6,14 +6,12 @@ a `CreditChange`, `ChannelClosing` and `ChannelClosed`. The core handles session
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any, TypeVar
+from typing import Any
 
 from node.connection.lifecycle import EventsOf, Login
 from node.errors import AmqpError
 from node.message.channel_events import ChannelEvent, Settle
 from node.protocols.amqp10.connection.transactions import Txn
-
-L = TypeVar("L")
 
 
 @dataclass(slots=True)

@@ -5,7 +5,6 @@ from typing import NamedTuple
 
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.version import Capability
 from node.errors import ContentTooLarge
 from node.limits import NAME_BYTES_MAX
 from node.message.channel_events import Request, Settle
@@ -80,12 +79,12 @@ class ConsumingLink(LinkChannel):
 
     @property
     def _consumer_timeout_ms(self) -> int | None:
-        """A value that is no duration is ignored, as in release 1.0."""
+        """A value that is no duration is ignored."""
         value = (self.wire.attach.properties or {}).get(CONSUMER_TIMEOUT_PROPERTY)
         return int(value) if isinstance(value, int) and not isinstance(value, bool) and value >= 0 else None
 
     def _start_deliveries(self, consumer: ClientConsumer) -> None:
-        """RabbitMQ 4.3 calls each competing consumer active. A program of Warren 1.0 must not get that flow."""
+        """RabbitMQ 4.3 calls each competing consumer active. Here only a queue that releases sends that flow."""
         settings = consumer.settings
         if settings.timeout_action == "release" and not settings.single_active:
             self._credit.tell_active(is_active=True)
@@ -153,8 +152,6 @@ class ConsumingLink(LinkChannel):
         wire = self.wire
         _, _, _, count, first_id, redelivery = piece
         delivery_count = redelivery.delivery_count if redelivery else 0
-        if redelivery and not delivery_count and self._may_lack_delivery_count:
-            delivery_count = 1
         self.count_output(
             wire.send_records(
                 data,
@@ -170,15 +167,6 @@ class ConsumingLink(LinkChannel):
             self._credit.presettled = piece.ids
         if wire.windows.held_handle is not None:
             self._on_window_full()
-
-    @property
-    def _may_lack_delivery_count(self) -> bool:
-        """A leader of release 1.0 relays no count of a classic queue, and JMS has no other sign of a redelivery."""
-        metadata = self.session.node.metadata
-        if metadata.version >= Capability.RELAYED_COUNTS or not self._is_default_outcome_failed:
-            return False
-        record = metadata.topology.queue(self.session.vhost, self.queue)
-        return record is not None and not record.settings.attempts_mask
 
     # The end
 

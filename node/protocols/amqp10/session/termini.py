@@ -7,7 +7,7 @@ import re
 from collections.abc import Generator
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
@@ -49,8 +49,6 @@ _JMS_TOPIC_KINDS: Final = (1, 3)
 _DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
 _PLAIN_ADDRESS_PATTERN: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
 """An address that needs no decoding. Keys often have an id, so no cache would spare the parsing of each."""
-
-TerminusT = TypeVar("TerminusT", Source, Target)
 
 
 class ResolvedTarget(NamedTuple):
@@ -228,7 +226,9 @@ class Terminus:
 
     # Nodes that are made for a link
 
-    def _with_dynamic_node(self, end: TerminusT) -> Generator[None, Any, TerminusT]:
+    def _with_dynamic_node[TerminusT: (Source, Target)](
+        self, end: TerminusT
+    ) -> Generator[None, Any, TerminusT]:
         """The terminus with the capabilities that are known here, and with a new node if it asks for one."""
         end = replace(end, capabilities=tuple(each for each in end.capabilities if each in CAPABILITIES))
         if not end.dynamic:

@@ -7,7 +7,7 @@ are ignored. Fields hold plain values: the annotation knows the type on the wire
 from collections.abc import Callable, Iterable
 from dataclasses import MISSING, dataclass, fields
 from sys import getsizeof
-from typing import Annotated, Any, ClassVar, NamedTuple, TypeVar, dataclass_transform, get_args, get_origin
+from typing import Annotated, Any, ClassVar, NamedTuple, dataclass_transform, get_args, get_origin
 
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeError
 from node.protocols.amqp10.wire.types import Array, Described, Symbol, Ubyte, Uint, Ulong, Ushort
@@ -28,11 +28,10 @@ class Composite:
 
 
 _BY_DESCRIPTOR: dict[int | str, type[Composite]] = {}
-C = TypeVar("C", bound=Composite)
 
 
 @dataclass_transform(frozen_default=True)
-def composite(code: int, name: str) -> Callable[[type[C]], type[C]]:
+def composite[C: Composite](code: int, name: str) -> Callable[[type[C]], type[C]]:
     def register(plain: type[C]) -> type[C]:
         plain.__doc__ = plain.__doc__ or name  # or else `dataclass` makes one, which is slow
         made: Any = dataclass(frozen=True, slots=True)(plain)

@@ -56,8 +56,8 @@ def needed_bytes(start: bytes) -> int:
 
 def frame_size(data: bytes, offset: int, bytes_max: int) -> int:
     """Check the header at `offset`, whose frame need not be whole. Raises FrameError."""
-    size: int
-    size, words, frame_type, _ = _HEADER.unpack_from(data, offset)
+    header: tuple[int, ...] = _HEADER.unpack_from(data, offset)
+    size, words, frame_type, _ = header
     if size > bytes_max:
         raise FrameError(f"a frame has {size} bytes, and the limit is {bytes_max}")
     if not HEADER_BYTES <= 4 * words <= size:

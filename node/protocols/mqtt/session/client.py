@@ -2,7 +2,7 @@
 
 from abc import abstractmethod
 from collections.abc import Callable, Generator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.broker.effects import Rejection, TakeoverRequested
 from node.broker.topics.subscriptions import Subscription
@@ -19,8 +19,6 @@ from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Signal
-
-T = TypeVar("T")
 
 PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
 _ERLANG_VERSION_TEXTS: Final = {3: "{3,1,0}", 4: "{3,1,1}", 5: "{5,0}"}
@@ -107,7 +105,7 @@ class MqttClient(ClientSession):
     def on_takeover_requested(self, asked: TakeoverRequested) -> None:
         """Another connection waits for its session; see takeover.py."""
 
-    def decided(self, check: Callable[[], T]) -> Generator[None, Any, T]:
+    def decided[T](self, check: Callable[[], T]) -> Generator[None, Any, T]:
         """The result of a check of permissions. The running script waits if a server decides them."""
         return decided(self.script, self, check)
 

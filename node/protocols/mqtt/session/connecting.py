@@ -41,7 +41,7 @@ from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ASSIGNED_ID_BYTES: Final = 12
-UNAVAILABLE_TEXT: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
+UNAVAILABLE_TEXT: Final = "MQTT is not available: a shard has no majority"
 NO_SESSION: Final = SessionOpened(0, False, 0, 1, (), (), has_will_pending=False)
 
 
@@ -167,7 +167,7 @@ def _admit_waiting_will(session: MqttClient, charge: charges.Charge) -> Script:
 
 
 def _await_shards(session: MqttClient, vhost: str) -> Script:
-    """A cluster that has just started needs a moment to commit its version."""
+    """A node that has just started needs a moment to join the subscribers, and to hear from the shards."""
     service, node = session.service, session.node
     deadline_ms = node.now_ms() + HANDSHAKE_TIMEOUT_MS
     while signal := service.obstacle() or service.obstacle(
@@ -267,7 +267,6 @@ def _open_session(
     """A script of its own: if the client is gone by then, its session must still close."""
     will, session.has_will = packet.will, True
     stored_user = session.user if session.grant is None else None
-    is_external = session.grant is not None and session.kind is not LINK
     vhost_uid = session.node.metadata.vhosts.uid_of(vhost)
     opening = session.context.batcher.ask(
         task,
@@ -281,9 +280,9 @@ def _open_session(
         expiry_s=session.expiry_s,
         will=pack_will(will.header, will.payload, stored_user) if will is not None else b"",
         will_delay_s=will.delay_s if will is not None else 0,
-        replaces=replaces if session.node.has_version(session.home, Capability.SUCCESSION) else 0,
+        replaces=replaces,
         in_turn=in_turn,
-        is_external=is_external and session.node.has_version(session.home, Capability.EXTERNAL_USERS),
+        is_external=session.grant is not None and session.kind is not LINK,
         lacks_id_permission=session.lacks_id_permission,
         hung_up_accepted_ms=takeover.newer_owner_cutoff_ms(session),
     )

@@ -1,9 +1,6 @@
 """Cuts what clients have sent into pages. A count alone bounds nothing where one item may have 64 KiB."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
-
-Item = TypeVar("Item")
 
 
 def pages[Item](

@@ -12,11 +12,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final
 
-from cluster.types import METADATA_GROUP, transient_group_of
+from cluster.types import transient_group_of
 from node.broker.effects import PeerAnnouncement
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import announce
-from node.broker.version import Capability
 from node.session.context import SessionContext
 from node.session.pending_requests import Script, Signal, Task
 
@@ -51,8 +50,6 @@ class RoutingBarrier:
 
     def await_arrival(self, script: Task, vhost: str, group: int) -> Script:
         """Wait until `group`, a shard or this node's own, has the predecessors of all values that are stored by now."""
-        if not self._node.has_version(METADATA_GROUP, Capability.ROUTING_BARRIERS):
-            return
         if (question := self._unsent_requests.get((vhost, group))) is None:
             question = self._unsent_requests[vhost, group] = _BarrierRequest()
             self._requests.run(self._ask, vhost, group)

@@ -5,12 +5,12 @@ from collections import defaultdict
 from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final, Protocol
 
+from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP, transient_owner_of
 from node.broker.effects import Inbound, PeerAnnouncement, TakenOver, TakeoverRequested
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Capability
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
@@ -164,16 +164,15 @@ class MqttService(Service):
         return 1 + zlib.crc32(key) % self.node.metadata.subscribers.shard_count
 
     def is_ready(self, group: int) -> bool:
-        """Whether a group takes MQTT's commands."""
-        return self.node.has_group(group) and self.node.has_version(group, Capability.TOPICS)
+        """Whether a shard takes this node's commands. One that has just started may not have heard from it yet."""
+        return self.node.has_group(group) and self.node.has_version(group, FLOOR)
 
     def obstacle(self, *shards: int) -> Signal | None:
         """What a client must wait for before it uses these shards; None: nothing. Each asks this first."""
         self.is_active = True
-        for group in shards if self.interest.join_uid else (METADATA_GROUP,):
-            if not self.is_ready(group):
-                return self._ready_signals[group]
-        return None if self.interest.join_uid else self.interest.join()
+        if not self.interest.join_uid:
+            return self.interest.join()
+        return next((self._ready_signals[group] for group in shards if not self.is_ready(group)), None)
 
     # For the node
 
@@ -182,7 +181,7 @@ class MqttService(Service):
         return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
-        if self._ready_signals:  # a group gets a new version only in a turn
+        if self._ready_signals:  # a shard becomes ready only in a turn
             for group in list(filter(self.is_ready, self._ready_signals)):
                 self._ready_signals.pop(group).fire()
         if self.next_turn.waits:

@@ -60,7 +60,7 @@ def _retry_open(session: MqttClient, attempt: Attempt) -> Generator[None, Any, o
         while True:
             if newcomer.is_predecessor_alive and session.has_hung_up:
                 return Rejection.PRECEDED
-            reply = yield from attempt(successions.must_wait(newcomer, session.home))
+            reply = yield from attempt(successions.must_wait(newcomer))
             if reply is not Rejection.PRECEDED:
                 return reply
             attempts += 1

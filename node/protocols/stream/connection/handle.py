@@ -2,15 +2,13 @@
 
 from collections import Counter
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from node.connection.lifecycle import Chunks, EventsOf
 from node.errors import AmqpError
 from node.message.channel_events import ChannelClosed, ChannelClosing, ChannelEvent
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codes import Code, code_of
-
-EventT = TypeVar("EventT")
 
 
 @dataclass(slots=True, eq=False, repr=False)

@@ -20,7 +20,7 @@ export function mergeAlarms(nodes: readonly NodeRow[], texts: Texts["alarms"]): 
   const dead = new Set<string>();
   let outage: MergedAlarm | undefined;
   for (const node of nodes) {
-    for (const { name, text, since_ms, down = [] } of node.alarms ?? []) {
+    for (const { name, text, since_ms, down } of node.alarms ?? []) {
       for (const each of down) dead.add(each);
       // The first tells the cause and the remedy.
       if (down.length > 0) outage ??= { name, text, since_ms, nodes: name === "no_majority" ? [node.name] : [] };

@@ -19,7 +19,7 @@ export function LiveMessage({ message, onOpen }: { message: TappedMessage; onOpe
           <time>{timeOfDay(message.published_at_ms)}</time>
           <strong>{escapeUnprintable(message.topic ?? message.routing_key ?? "") || "–"}</strong>
           <code>
-            {message.routed === false && <><span class="badge warn">{t.value.live.unroutable}</span> </>}
+            {!message.routed && <><span class="badge warn">{t.value.live.unroutable}</span> </>}
             <MessageMarks properties={propertiesOf(message)} />{kind === "hex" ? `${t.value.messages.binary}: ${preview}` : preview}
           </code>
           <small>{notes.filter(Boolean).join(", ")}</small>

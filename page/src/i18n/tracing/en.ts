@@ -154,7 +154,6 @@ export const audit = {
   none: "No changes found.",
   noneYet: "None of these records matches. Older ones may.",
   noneRecently: "No recent changes.",
-  notRecording: "Changes are recorded once all nodes are upgraded.",
   incomplete: "Older records are missing, because their shard does not respond.",
   displaced: (users: string, until: string) => `Some records of ${users} up to ${until} have made room for newer ones.`,
   newest: "Newest",

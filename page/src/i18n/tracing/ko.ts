@@ -155,7 +155,6 @@ export const audit: typeof en.audit = {
   none: "일치하는 변경 내역이 없습니다.",
   noneYet: "이 범위에는 일치하는 기록이 없습니다. 이전 기록에는 있을 수 있습니다.",
   noneRecently: "최근 변경이 없습니다.",
-  notRecording: "모든 노드가 업그레이드되면 변경 내역이 기록됩니다.",
   incomplete: "샤드가 응답하지 않아 이전 기록이 빠져 있습니다.",
   displaced: (users: string, until: string) => `${users}의 ${until}까지의 기록 일부가 새 기록에 밀려 삭제되었습니다.`,
   newest: "최신 기록",

@@ -47,7 +47,6 @@ export function AuditPage() {
         {query["name"] && <button type="button" onClick={() => setQuery({ name: "", vhost: "", kind: "", page: "" })}>{texts.notOnly(query["name"])}</button>}
       </div>
       {!isPlain && <AsOf of={live} />}
-      {page?.is_recording === false && <p class="standing-warning">{texts.notRecording}</p>}
       {page?.is_complete === false && <p class="stale">{texts.incomplete}</p>}
       {displaced.length > 0 && <p class="hint">{texts.displaced(whose, timestamp(Math.max(...displaced.map((each) => each.until_ms))))}</p>}
       {page !== null && (

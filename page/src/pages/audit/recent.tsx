@@ -21,7 +21,7 @@ export function RecentChanges({ filters }: { filters: Filters }) {
   return (
     <Card title={texts.recent} more={[texts.title, linkTo(["audit"], filters["name"] ? filters : {})]}>
       <LoadStatus of={live} />
-      {page?.items.length === 0 && <p class="hint">{page.is_recording ? texts.noneRecently : texts.notRecording}</p>}
+      {page?.items.length === 0 && <p class="hint">{texts.noneRecently}</p>}
       <ul class="plain short">
         {page?.items.map((record) => (
           <li key={record.id}>

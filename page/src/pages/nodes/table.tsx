@@ -59,8 +59,8 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
         </table>
       </div>
       {members.filter(({ note }) => note !== "").map(({ name, note }) => <p key={name} class="hint"><NodeText text={`${name} ${note}.`} /></p>)}
-      {cluster.why_no_moves?.map((text) => <p key={text} class="hint"><NodeText text={text} /></p>)}
-      <Moves moves={cluster.moves} ofQueues={cluster.queue_moves ?? []} />
+      {cluster.why_no_moves.map((text) => <p key={text} class="hint"><NodeText text={text} /></p>)}
+      <Moves moves={cluster.moves} ofQueues={cluster.queue_moves} />
     </section>
   );
 }

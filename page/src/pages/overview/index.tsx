@@ -22,7 +22,7 @@ export function OverviewPage({ overview, alarms }: { overview: ClusterOverview |
     <>
       <h1>{t.value.pages.overview}</h1>
       {alarms !== null && <Alarms alarms={alarms} isExpanded />}
-      {status?.warnings?.map(({ name, text }) => (
+      {status?.warnings.map(({ name, text }) => (
         <p key={name} class="standing-warning" role="note"><strong>{texts.warning}</strong> <NodeText text={text} /></p>
       ))}
       {overview.unreachable_shards && <p class="alarms" role="status">{t.value.shards.unreachable(overview.unreachable_shards.join(", "))}</p>}

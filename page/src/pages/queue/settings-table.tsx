@@ -10,7 +10,7 @@ import { ChangeArgument } from "./change-argument";
 
 export function Settings({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.queue;
-  const hidden = queue.hidden_policies ?? [];
+  const hidden = queue.hidden_policies;
   return (
     <section class="card" aria-labelledby="settings">
       <h2 id="settings">{texts.settings}</h2>
@@ -56,8 +56,8 @@ function rowsOf({ settings, ignored_arguments: ignored }: Queue): [string, Queue
   const all = Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
   return [
     ...all.filter(([, each]) => !each.no_effect),
-    ...all.filter(([, each]) => each.no_effect && (each.policy !== null || ignored === undefined)),
-    ...(ignored ?? []).map(({ name, value, reason }): [string, QueueSetting] => [name, { value, source: "argument", policy: null, no_effect: reason }]),
+    ...all.filter(([, each]) => each.no_effect && each.policy !== null),
+    ...ignored.map(({ name, value, reason }): [string, QueueSetting] => [name, { value, source: "argument", policy: null, no_effect: reason }]),
   ];
 }
 

@@ -8,7 +8,6 @@ from node.broker.metadata.accounts.permissions import (
     allows,
     check_pattern_sizes,
     expand_variables,
-    needs_new_syntax,
 )
 from node.broker.metadata.effects import UserChanged
 from node.broker.version import Behaviour
@@ -160,13 +159,6 @@ def test_simple_pattern_is_read_as_pcre_where_python_differs(
 ) -> None:
     """Patterns without groups are left to Python only if it reads them in the same way."""
     assert allows(pattern, name) == is_allowed
-
-
-def test_only_new_syntax_waits_for_the_upgrade() -> None:
-    """Older nodes would let nobody in with the first ones, or read them otherwise."""
-    new = ["^((?!dlq).)*$", "(?<!a)$", r"\ba", "[[:alpha:]]", "a++", "a(?i)b", r"[\w-.]", "a" * 256]
-    old = ["", ".*", r"^(?!amq\.).*", r"(?i)^(?:a|b)\d+?$", r"a\\b", r"^(amq\.gen.*|[\w.-]+)\z"]
-    assert [pattern for pattern in (*new, *old) if needs_new_syntax(pattern)] == new
 
 
 def test_long_pattern_is_applied_from_release_0_4_on() -> None:

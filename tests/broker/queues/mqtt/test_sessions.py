@@ -11,6 +11,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt import handlers, lifecycle, pages
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.version import Behaviour
+from tests.broker.old_commands import list_sessions
 from tests.broker.queues.driver import packed
 from tests.broker.queues.mqtt.shard import QUEUE, VHOST, WILL, Shard
 from tests.broker.queues.whole_state import state_bytes
@@ -178,9 +179,9 @@ def test_sessions_are_listed_by_client_id() -> None:
     def listed(command: commands.Parts) -> list[tuple[str, int]]:
         return [(info.client_id, info.vhost) for info in pages.decode_sessions(shard.ask(command))]
 
-    assert listed(mqtt.list_sessions(1, 0, "", 2)) == [("a", VHOST), ("b", VHOST), ("b", 6)]
-    assert listed(mqtt.list_sessions(1, 0, "b", 2)) == [("c", 6)]
-    assert listed(mqtt.list_sessions(1, 6, "", 1)) == [("b", 6)]
+    assert listed(list_sessions(1, 0, "", 2)) == [("a", VHOST), ("b", VHOST), ("b", 6)]
+    assert listed(list_sessions(1, 0, "b", 2)) == [("c", 6)]
+    assert listed(list_sessions(1, 6, "", 1)) == [("b", 6)]
     assert listed(mqtt.find_session(1, VHOST, "c")) == []
     client = shard.subscriber(will=WILL, will_delay_s=9)
     shard.close(client)

@@ -6,7 +6,6 @@ import pytest
 
 from node.broker.metadata.declare_checks import check_queue_arguments
 from node.broker.metadata.policies.definition import version_of_definition
-from node.broker.queue_arguments import version_needed_for
 from node.broker.queues.commands.hollow import hollowed
 from node.broker.queues.ordering.keys import read_all_hashes, read_keys
 from node.broker.version import Behaviour
@@ -46,7 +45,6 @@ def test_key_in_the_group_id(app_id, key):
 
 def test_group_id_needs_the_version_that_knows_it():
     arguments = {"x-order-by": "group-id"}
-    assert version_needed_for(arguments) is Behaviour.RELEASE_1_0
     with pytest.raises(PreconditionFailed, match='"expected routing-key or header:NAME"'):
         check_queue_arguments(
             "/", "q", arguments, durable=True, exclusive=False, version=Behaviour.RELEASE_0_5
@@ -77,5 +75,5 @@ def test_wrong_argument_is_refused_from_the_version_that_knows_it(arguments):
 
 
 def test_policy_needs_the_version_of_its_newest_key():
-    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) is Behaviour.RELEASE_0_3
-    assert version_of_definition({"max-length": 5, "order-by": "routing-key"}) is Behaviour.RELEASE_0_5
+    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) is Behaviour.RELEASE_1_2
+    assert version_of_definition({"max-length": 5, "dedup-by": "id"}) is Behaviour.RELEASE_1_3

@@ -10,7 +10,6 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.cli.api_client import ApiClient
 from node.cli.main import main
 from node.management.stats.capacity import HALF_LIFE_S, sample_queues
-from node.management.stats.local import Clients
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.stats import STUCK_MS
 from tests.management.api.client import ApiDriver
@@ -62,17 +61,16 @@ def test_list_is_filtered_and_sorted_by_state(api: ApiDriver) -> None:
 @pytest.mark.parametrize(
     "query", ["", "sort=state", "only=stuck,idle,slow", "name=L", "search=GUEST&sort=state"]
 )
-def test_page_needs_only_its_own_rows_and_is_the_same_with_older_nodes(
-    api: ApiDriver, query: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_page_needs_only_its_own_rows(api: ApiDriver, query: str) -> None:
     asked: list[int] = []
     socket_stats_of = api.here.socket_stats_of
     api.here.socket_stats_of = lambda conn: asked.append(conn) or socket_stats_of(conn)  # type: ignore[func-returns-value]  # a spy
     page = api("GET", f"consumers?page=2&page_size=1&{query}").json
     assert (len(page["items"]), page["total_count"]) == (1, 4)
     assert len(asked) == 2 or "search" in query
-    monkeypatch.setattr(Clients, "choice", property(lambda _: None, lambda *_: None))
-    assert api("GET", f"consumers?page=2&page_size=1&{query}").json == page
+    assert (
+        _tags(page["items"]) == _tags(api("GET", f"consumers?page=1&page_size=4&{query}").json["items"])[1:2]
+    )
 
 
 def test_new_columns_follow_those_of_earlier_releases(api: ApiDriver) -> None:

@@ -8,11 +8,9 @@ from node.broker.metadata.state import links
 from node.links.notes import save_former_source
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
-from node.management.view.node import NodeView
 from node.session.access.token_scopes import Grant
 from tests.links.managed import LOCAL, NAMES, value_of
 from tests.management.api.client import ApiDriver
-from tests.node.single_node import SingleNode
 
 PARAMETER, PAUSE = "parameters/shovel/%2F/s", "links/%2F/shovel/s/pause"
 WITH_FILE = value_of(dest_uri="amqps://far?keyfile=key.pem")
@@ -93,12 +91,6 @@ def test_a_token_lends_only_the_permissions_of_an_administrator(api):
         api.core.submit(0, caller.set(NAMES, LOCAL)(0))
         api.alone.turn()
         assert api.core.metadata.links.get(*NAMES).permissions == permissions
-
-
-def test_during_an_upgrade_a_shovel_is_only_stored():
-    assert LinkChanges(NodeView(SingleNode(18).core), None).set(NAMES, LOCAL)(0) == changes.set_parameter(
-        0, *NAMES, LOCAL
-    )
 
 
 def test_a_shovel_that_would_change_sections_is_stored_and_says_why_it_does_not_run(api):

@@ -5,7 +5,6 @@ import pytest
 from cluster.types import TRANSIENT_GROUP_BASE
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
 from tests.session.loopback import NODE, OTHER_NODE, Loopback
@@ -361,12 +360,10 @@ def test_passive_declaration_renews_x_expires() -> None:
     assert client.call(passive, m.ChannelClose).reply_code == 404
 
 
-@pytest.mark.parametrize("version", [Behaviour.RELEASE_0_3, Behaviour.RELEASE_0_4])
-def test_queue_type_undefined_is_no_type(version: Behaviour) -> None:
-    """RabbitMQ exports this value. Older nodes refuse it."""
+def test_queue_type_undefined_is_no_type() -> None:
+    """RabbitMQ exports this value."""
     broker = Loopback()
-    broker.metadata.version = version
     client = broker.connect().login().open()
     client.send(1, m.QueueDeclare(queue="q", durable=True, arguments={"x-queue-type": "undefined"}))
     record = broker.metadata.topology.queue("/", "q")
-    assert (record and record.type) == ("classic" if version >= Behaviour.RELEASE_0_4 else None)
+    assert (record and record.type) == "classic"

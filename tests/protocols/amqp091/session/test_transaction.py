@@ -8,7 +8,6 @@ import pytest
 
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from node.session.channels.transaction import SETTLEMENT_BYTES
 from tests.node.parts import context_of
@@ -224,16 +223,11 @@ def test_commit_goes_through_its_rounds_when_the_client_is_gone() -> None:
     assert (broker.frontend.pending_bytes, context_of(broker).moves.users) == (0, {})
 
 
-@pytest.mark.parametrize("version", [Behaviour.RELEASE_1_0, Behaviour.RELEASE_1_1])
 @pytest.mark.parametrize("source", ["q", "qq"])
 @pytest.mark.parametrize("room", [0, 1])
-def test_acks_are_committed_only_if_a_limited_queue_takes_the_message(
-    version: int, source: str, room: int
-) -> None:
+def test_acks_are_committed_only_if_a_limited_queue_takes_the_message(source: str, room: int) -> None:
     """One source is in the shard of that queue."""
     broker = Loopback()
-    for machine in (broker.metadata, *broker.machines.values()):
-        machine.version = version
     client = _forwarding(broker, [source], [])
     full = {"x-max-length": room, "x-overflow": "reject-publish"}
     client.call(m.QueueDeclare(queue="full", durable=True, arguments=full), m.QueueDeclareOk)

@@ -1,7 +1,5 @@
 """Streams of frames for the tests of the codec: good ones, broken ones, and what they mean."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from types import ModuleType

@@ -1,7 +1,5 @@
 """The codec: the compiled and the reference implementation must agree on all bytes."""
 
-from __future__ import annotations
-
 import struct
 from types import ModuleType
 

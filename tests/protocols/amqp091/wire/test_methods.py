@@ -1,7 +1,5 @@
 """Methods: a round trip gives the same method; malformed arguments name the method that failed."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -1,6 +1,6 @@
 """A client and a connection core, with the least of a broker between them."""
 
-from typing import Any, TypeVar
+from typing import Any
 
 from node.connection.lifecycle import ConnectionClosing, Login
 from node.message.channel_events import ChannelClosing
@@ -14,7 +14,6 @@ from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from tests.protocols.amqp10.client import Client, Link
 
 CREDIT = 100
-E = TypeVar("E")
 
 
 class Peers:
@@ -76,7 +75,7 @@ class Peers:
             assert self.core.due_ms > self.now_ms
         self.now_ms = end_ms
 
-    def take(self, kind: type[E]) -> list[E]:
+    def take[E](self, kind: type[E]) -> list[E]:
         taken = [event for event in self.events if type(event) is kind]
         self.events = [event for event in self.events if type(event) is not kind]
         return taken

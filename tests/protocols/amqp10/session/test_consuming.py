@@ -5,7 +5,6 @@ from itertools import count
 import pytest
 
 from node.broker.queues import engine
-from node.broker.version import Behaviour
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
@@ -200,19 +199,6 @@ def test_drain_does_not_wait_for_messages_that_are_another_consumers(site: Site,
     site.drain(link, 5)
     assert (numbers(first), numbers(link)) == ([0], [])
     assert site.world.now_ms - began_ms < client_credit.POLL_MS
-
-
-@pytest.mark.parametrize("arguments", [{}, STREAM])
-def test_drain_works_in_a_group_of_the_last_release(site: Site, monkeypatch, arguments) -> None:
-    monkeypatch.setattr(site.core, "has_version", lambda _, version: version <= Behaviour.RELEASE_0_5)
-    monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
-    monkeypatch.setattr(client_credit, "SLICES_PER_READER_TURN", 1)
-    site.declare(arguments)
-    for number in range(6):
-        site.fill(numbered(number))
-    link = site.receiver(0, from_first() if arguments else Q)
-    site.drain(link, 100)
-    assert numbers(link) == list(range(6))
 
 
 @pytest.mark.parametrize("arguments", [{}, {"x-max-priority": 3}, {"x-single-active-consumer": True}])

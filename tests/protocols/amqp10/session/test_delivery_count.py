@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from node.broker.version import Behaviour
 from node.errors import ConnectionForced
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.client import Link
@@ -92,12 +91,3 @@ def test_consumer_timeout_leaves_a_possible_duplicate_but_no_failure() -> None:
     site.until(lambda: link.deliveries)
     answer(site, link, p.RELEASED)
     assert counts(link) == [1, 1]
-
-
-@pytest.mark.parametrize(("arguments", "count"), [({}, 1), (QUORUM, 0)])
-def test_rule_of_release_1_0_holds_while_one_of_its_nodes_may_lead(arguments: Any, count: int) -> None:
-    site = Site(is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
-    site.declare(arguments, count=1)
-    link = jms_receiver(site, 9)
-    answer(site, link, p.RELEASED)
-    assert counts(link) == [0, count]

@@ -4,7 +4,6 @@ from typing import Any
 
 import pytest
 
-from node.broker.version import Behaviour
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.types import Timestamp, Ulong
 from tests.protocols.amqp10.session.controller import Controller
@@ -68,9 +67,3 @@ def test_transaction_keeps_the_time_of_each_message(is_settled: bool) -> None:
     assert client.discharge(txn) == "accepted"
     client.site.wait(2_200)
     assert numbers(link) == [0, 1, 1, 0]
-
-
-def test_message_comes_at_once_during_a_rolling_upgrade() -> None:
-    site = Site(is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
-    site.declare(count=1)
-    answer(site, site.receiver(9), modified(after(site, 3_600_000)))

@@ -9,7 +9,6 @@ from cluster.cluster_time import TICK_MS
 from cluster.replication.origin import HELD_TICKS_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.commands import sync_point
-from node.broker.version import Behaviour
 from node.session.topology import request_batcher
 from tests.node.parts import replica_at
 from tests.protocols.mqtt import client as wire
@@ -41,11 +40,8 @@ def wide() -> Fleet:
     return fleet
 
 
-@pytest.mark.parametrize(("version", "changes"), [(0, 1), (Behaviour.RELEASE_1_0, 2)])
-def test_first_subscribe_is_one_change_once_no_node_would_adopt_a_void_queue(
-    version: int, changes: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    fleet = Fleet(upgraded_from=version)
+def test_first_subscribe_is_one_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    fleet = Fleet()
     device, core, groups = fleet.persistent("a"), fleet.cores[1], Counter[int]()
     submit = core.submit
 
@@ -55,7 +51,7 @@ def test_first_subscribe_is_one_change_once_no_node_would_adopt_a_void_queue(
 
     monkeypatch.setattr(core, "submit", count)
     assert device.subscribe(("a/#", 1), ("all", 1)) == [1, 1]
-    assert (groups.pop(METADATA_GROUP), groups.total()) == (changes, 3)  # create, attach, read
+    assert (groups.pop(METADATA_GROUP), groups.total()) == (1, 3)  # create, attach, read
 
 
 def test_first_suback_waits_for_the_attach(fleet: Fleet) -> None:

@@ -5,7 +5,6 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.queues.state.books import EXITS_FROM_QUEUE
 from node.broker.topics.subscriptions import share_queue_name
-from node.broker.version import Behaviour
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
@@ -177,12 +176,11 @@ def test_qos_2_of_the_last_member_is_a_dead_letter_although_the_queue_ends(fleet
     assert (dead.messages(), fleet.queue_names()) == ([("dead", b"x")], [])
 
 
-@pytest.mark.parametrize("old_version", [0, Behaviour.RELEASE_1_1])
-def test_qos_2_that_ends_with_its_member_counts_as_lost_after_the_upgrade(old_version: int) -> None:
-    fleet = Fleet(upgraded_from=old_version)
+def test_qos_2_that_ends_with_its_member_counts_as_lost() -> None:
+    fleet = Fleet()
     member = fleet.subscriber(SHARE, 2, node=2)
     fleet.connect().publish("t/1", qos=2)
     other = fleet.subscriber(SHARE, 2)
     member.drop()
     assert (len(member.take()), other.take()) == (1, [])
-    assert exits_of_share(fleet) == {"acked" if old_version else "delivery_limit": 1}
+    assert exits_of_share(fleet) == {"delivery_limit": 1}

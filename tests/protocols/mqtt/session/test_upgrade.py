@@ -1,17 +1,20 @@
-"""What changes in `apply` with release 0.5 begins only when the last node has it."""
+"""MQTT during a rolling upgrade from the last release."""
+
+import json
 
 import pytest
 
+from node.broker.effects import PeerAnnouncement
+from node.broker.queues.commands import special_ids
 from node.broker.version import Behaviour
-from node.session.publishing.topic_routes import TopicRoutes
+from node.protocols.mqtt.session.service import MqttService
 from tests.node.parts import context_of
-from tests.protocols.mqtt.session.fleet import Fleet, kinds
-from tests.protocols.mqtt.session.permissions import confine_guest
+from tests.protocols.mqtt.session.fleet import Fleet
 
 
-def mixed_fleet(**options: bool) -> Fleet:
-    """Only node 3 is still at release 0.4."""
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_0_4, **options)
+def mixed_fleet() -> Fleet:
+    """Only node 3 is still at release 1.2."""
+    fleet = Fleet(upgraded_from=Behaviour.RELEASE_1_2)
     for node in (1, 2):
         fleet.upgrade(node)
     return fleet
@@ -23,46 +26,24 @@ def stored_counts(fleet: Fleet) -> list[int]:
     return [core.shards[record.group].counts(record.uid)[0] for core in fleet.cores.values()]
 
 
-def test_qos0_for_an_absent_client_is_stored_until_the_upgrade_ends() -> None:
-    """An old replica takes a target with `IF_HAS_CONSUMER_BIT` for an unknown queue, even with the client there."""
-    fleet = mixed_fleet(queues_qos0=False)
+def test_long_backlog_takes_qos_0_until_the_upgrade_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An old replica takes a target with `IF_SHORT_BIT` for an unknown queue, even if that is short."""
+    monkeypatch.setattr(special_ids, "SHORT_QUEUE_MESSAGES_MAX", 1)
+    fleet = mixed_fleet()
     device, publisher = fleet.persistent("d"), fleet.connect(node=2)
     device.subscribe(("t", 1))
-    publisher.publish("t", b"present")
-    assert device.messages() == [("t", b"present")]
     device.drop()
-    publisher.publish("t", b"stored")
-    assert stored_counts(fleet) == [1, 1, 1]
+    for payload in (b"first", b"second"):
+        publisher.publish("t", payload)
+    assert stored_counts(fleet) == [2, 2, 2]
     fleet.upgrade(3)
     publisher.publish("t", b"not stored")
-    assert stored_counts(fleet) == [1, 1, 1]
-    device = fleet.persistent("d", node=3)
-    publisher.publish("t", b"back")
-    assert device.messages() == [("t", b"back")]
+    assert stored_counts(fleet) == [2, 2, 2]
 
 
-def test_long_list_of_filters_is_refused_by_all_replicas_until_the_upgrade_ends() -> None:
-    fleet, many = mixed_fleet(), " ".join(["(*MQTT)", *[f"line/{number}/#" for number in range(300)]])
-    for expected in ([], [many]):
-        confine_guest(fleet, many)
-        for core in fleet.cores.values():
-            assert [row[3].read for row in core.metadata.accounts.topic_permissions()] == expected
-        fleet.upgrade(3)
-
-
-def test_takeover_during_the_upgrade_is_by_force() -> None:
-    fleet = mixed_fleet()
-    old, new = fleet.persistent("a", node=3), fleet.persistent("a")
-    assert (kinds(old.take()), new.connack and new.connack.is_present) == ([("DISCONNECT", 0x8E)], True)
-
-
-@pytest.mark.parametrize("topic_filter", ["t", "$share/g/t"])
-def test_peers_without_leases_are_told_the_revision_of_a_kept_filter(
-    topic_filter: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    fleet, expected = Fleet(upgraded_from=Behaviour.RELEASE_0_4), {}
-    device = fleet.persistent("a")
-    monkeypatch.setattr(TopicRoutes, "expect", lambda topics, revision: expected.update({topics: revision}))
-    device.subscribe((topic_filter, 1))
-    revision = fleet.cores[1].metadata.revision
-    assert expected == {context_of(fleet.cores[node]).topics: revision for node in (2, 3)}
+def test_filters_that_a_node_of_release_1_2_announces_are_taken() -> None:
+    """Its array has a fifth field."""
+    core = Fleet().cores[1]
+    announcement = [core.metadata.revision + 1, [["/", "t", True]], True, True, 0]
+    core.service(MqttService).interest.receive(PeerAnnouncement(2, json.dumps(announcement).encode()))
+    assert list(context_of(core).topics.remote[2]["/"].filters()) == ["t"]

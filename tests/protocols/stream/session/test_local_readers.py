@@ -4,14 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.replication.group import Group
 from cluster.roster import Placement
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands.admin import pause_queue
 from node.broker.queues.streams import local_reading, merging
 from node.broker.queues.streams.commands import Seek, Whence, truncate
-from node.broker.version import Behaviour, Capability
-from node.core import NodeCore
 from node.management.stats.streams import read_cursors
 from node.protocols.stream.connection import subscription
 from node.session.delivery import shared_chunks
@@ -23,7 +20,6 @@ from tests.node.parts import context_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
 from tests.sim.cutovers import EACH_HALT, cutover
-from tests.sim.disk import Disk
 
 RUNS = [range(at, at + 3) for at in range(0, 30, 3)]
 
@@ -152,14 +148,6 @@ def test_pause_holds_a_reader(broker: Broker) -> None:
     assert reader.offsets() == list(range(3, 30))
 
 
-def test_cluster_of_the_last_release_assigns_the_messages(broker: Broker, monkeypatch) -> None:
-    writer_of(broker, *RUNS)
-    monkeypatch.setattr(
-        NodeCore, "has_version", lambda _core, _group, version: version < Capability.LOCAL_READERS
-    )
-    assert (reader_of(broker, credit=1).offsets(), assigned(broker)) == ([0, 1, 2], 27)
-
-
 @pytest.mark.parametrize("credit", [2, 100])
 def test_reader_goes_on_when_its_replica_leaves(start, monkeypatch: pytest.MonkeyPatch, credit: int) -> None:
     broker = start(4)
@@ -188,40 +176,6 @@ def test_reader_at_the_end_follows_a_move_and_stays_local(start, halt: str) -> N
         writer.publish(3)
     writer.publish(4)
     assert (reader.offsets(), assigned(broker), lags(broker)) == ([0, 1, 2, 3], 0, [[1]])
-
-
-@pytest.mark.parametrize("is_upgraded", [False, True])
-def test_reader_repeats_nothing_after_a_move_to_a_shard_that_upgrades_late(
-    start, monkeypatch, is_upgraded
-) -> None:
-    """That shard ignores what a local reader reports. It can lag for long only while the metadata lags too."""
-    form, propose, late = Disk.form, Group.propose_version, {2} if is_upgraded else {0, 2}
-
-    def form_old(disk: Disk, group: int, *args, version: int, **options) -> None:
-        form(disk, group, *args, version=Behaviour.RELEASE_1_1 if group in late else version, **options)
-
-    monkeypatch.setattr(Disk, "form", form_old)
-    monkeypatch.setattr(
-        Group, "propose_version", lambda group, to: group.id not in late and propose(group, to)
-    )
-    broker = start(shards=2)
-    writer, uid = writer_of(broker, range(3)), record_of(broker).uid
-    if record_of(broker).group == 2:
-        with cutover(broker, uid, "before the claim"):
-            pass
-    reader = reader_of(broker)
-    with cutover(broker, uid, "before the claim"):
-        pass
-    writer.publish(3)
-    broker.wait(2 * REPORT_MS)
-    assert not broker.cores[1].has_version(record_of(broker).group, Capability.LOCAL_READERS)
-    if is_upgraded:
-        late.clear()
-        broker.wait_until(lambda: broker.cores[1].has_version(2, Capability.LOCAL_READERS))
-    submit(broker, pause_queue(0, uid, is_paused=True, by="ann"))
-    writer.publish(4)
-    submit(broker, pause_queue(0, uid, is_paused=False, by="ann"))
-    assert reader.offsets() == list(range(5))
 
 
 def test_damaged_entry_comes_from_another_node(start) -> None:

@@ -18,5 +18,5 @@ spec:
           {{- with include "warren.onStandby" (list . "warren standby status") }}{{ . | nindent 10 }}{{ end }}
           warren queues declare helm-test
           warren publish helm-test "one message"
-          warren get helm-test --take | grep "one message"
+          warren get helm-test --ack | grep "one message"
           warren queues delete helm-test

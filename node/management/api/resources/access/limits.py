@@ -10,7 +10,6 @@ from node.broker.metadata.accounts.limits import (
     LIMIT_NAMES,
     check_limits,
     normalize_limits,
-    version_of_limits,
 )
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Limits, Scope
@@ -134,7 +133,6 @@ async def _set(request: ApiRequest, scope: Scope, name: str, given: Mapping[str,
     limits = normalize_limits(given)
     if invalid := _field_errors(scope, limits):
         raise errors.bad_request(next(iter(invalid.values())), invalid)
-    await request.require(version_of_limits(limits))
     await request.change(
         f"{scope.value} {name!r}: limits {limits}",
         lambda request_id: changes.set_limits(request_id, scope, name, limits),

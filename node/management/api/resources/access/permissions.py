@@ -1,14 +1,13 @@
 """`/api/permissions`: what users may configure, write and read in virtual hosts."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.permissions import check_pattern, needs_new_syntax
+from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Permission
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
@@ -66,7 +65,8 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
         body = request.body(PermissionBody)
         patterns = body.configure, body.write, body.read
         user, vhost = user_and_vhost(request)
-        await check_patterns(request, patterns)
+        for pattern in patterns:
+            await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
         is_new = request.metadata.accounts.permission(user, vhost) is None
         await request.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
@@ -82,14 +82,6 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
             f"user {user!r} in vhost {vhost!r}: no permissions",
             lambda request_id: changes.clear_permissions(request_id, user, vhost),
         )
-
-
-async def check_patterns(request: ApiRequest, patterns: Sequence[str]) -> None:
-    """Raise 406 unless every node can compile these permission patterns."""
-    for pattern in patterns:
-        await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
-    if needs_new_syntax(*patterns):
-        await request.require(Capability.NEW_PATTERNS)
 
 
 def user_and_vhost(request: ApiRequest) -> tuple[str, str]:

@@ -4,10 +4,9 @@ import asyncio
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.topic_patterns import check_topic_pattern, version_of_topic_pattern
+from node.broker.metadata.accounts.topic_patterns import check_topic_pattern
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import TopicPermission
-from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Model, check_unicode, takes
@@ -78,13 +77,9 @@ class TopicPermissionsOfUserInVhost(
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(request)
-        await request.require(Capability.DEFINITIONS)
         for pattern in (write, read):
             # This caches the automaton for the command.
             await asyncio.to_thread(check_topic_pattern, pattern, user, vhost)
-        await request.require(
-            max(version_of_topic_pattern(pattern, user, vhost) for pattern in (write, read))
-        )
         is_new = all(row[2] != exchange for row in _of_user_in_vhost(request))
         await request.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",

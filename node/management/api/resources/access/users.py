@@ -2,7 +2,6 @@
 
 import asyncio
 import secrets
-from contextlib import suppress
 from typing import Annotated, Any
 
 from pydantic import model_validator
@@ -14,13 +13,9 @@ from node.broker.metadata.accounts.passwords import (
     export_hash,
     hash_password,
     import_hash,
-    required_version,
 )
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Scope, UserRecord
-from node.broker.metadata.sites import STANDBY_TAG
-from node.broker.version import Capability
-from node.errors import PreconditionFailed
 from node.limits import PASSWORD_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Model, Strings, Tags, check_unicode, falsy_as, takes
@@ -105,12 +100,6 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
     async def put(self, request: ApiRequest) -> Created | None:
         """Create the user, or replace the password and tags. Without a password the user cannot log in with one."""
         name, body = request["user"], request.body(UserBody)
-        # Older nodes cannot check a password that was hashed here.
-        await request.require(required_version(body.hashing_algorithm))
-        if STANDBY_TAG in body.tags:
-            # It counts only from this version on, which a new cluster reaches soon. Before, it is just a word.
-            with suppress(PreconditionFailed):
-                await request.require(Capability.STANDBYS)
         salt, password_hash = await read_password(body)
         _check_unprotected(request)
         is_new = request.metadata.accounts.user(name) is None

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 from pydantic import BeforeValidator
 
@@ -11,7 +11,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.policies.parameter import DELETE_PROTECTION_KEY, protection_parameter_name
 from node.broker.metadata.records import VhostMetadata
-from node.broker.version import Capability
 from node.limits import DESCRIPTION_SIZE_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, Tags, check_unicode, takes
@@ -77,12 +76,7 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
             raise errors.bad_request(f"description has more than {DESCRIPTION_SIZE_MAX} characters")
         check_unicode("description", description)
         vhost_metadata = VhostMetadata(description, tags)
-        if vhost_metadata != before:
-            await request.require(Capability.DEFINITIONS)
         is_traced = name in request.metadata.vhosts.traced
-        switches_tracing = body.tracing is not None and body.tracing != is_traced
-        if switches_tracing:
-            await request.require(Capability.TRACING)
         commands: dict[str, Command] = {}
         if is_new:
             commands[f"vhost {name!r}: added"] = partial(changes.add_vhost, name=name)
@@ -94,7 +88,7 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
             commands[f"vhost {name!r}: {vhost_metadata}"] = partial(
                 changes.set_vhost_metadata, name=name, metadata=vhost_metadata
             )
-        if switches_tracing:
+        if body.tracing is not None and body.tracing != is_traced:
             commands[f"vhost {name!r}: tracing {'off' if is_traced else 'on'}"] = partial(
                 changes.set_tracing, vhost=name, is_on=not is_traced
             )
@@ -114,8 +108,6 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
 
 class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write_tag=Tag.ADMINISTRATOR):
     """Deletion protection of a virtual host."""
-
-    required_versions: ClassVar = {"POST": Capability.DEFINITIONS}
 
     def subject(self, request: ApiRequest) -> Subject:
         return Subject(Kind.VHOST, request["vhost"])

@@ -1,10 +1,9 @@
 """The cluster name, feature flags, and stubs for RabbitMQ features that tools poll."""
 
-from typing import Any, ClassVar
+from typing import Any
 
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import CLUSTER_NAME
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, ManagedNode, Tag
@@ -30,8 +29,6 @@ class ClusterNameBody(Model):
 
 class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
     """The cluster's display name."""
-
-    required_versions: ClassVar = {"PUT": Capability.PARAMETERS}
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get it."""

@@ -4,7 +4,6 @@ from typing import Annotated, Any, Literal
 
 from pydantic import WithJsonSchema
 
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, takes
 from node.management.api.protected_users import REMEDY, ForceParams, is_protected
@@ -82,7 +81,6 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", read_tag=ADMIN, w
 
 
 async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
-    await request.require(Capability.DEFINITIONS)
     await request.node.changes.catch_up()
     if not isinstance(request.content, dict):
         cause = "the file is empty" if request.content is None else "the file is not a JSON object"

@@ -6,7 +6,6 @@ from pydantic import Field
 
 from cluster.roster import node_name_of
 from node.broker.metadata.audit.commands import Detail
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import ExactModel, takes
 from node.management.api.request import ApiRequest, Tag
@@ -34,7 +33,6 @@ class DisksShrink(Resource, path="cluster/disks/shrink", write_tag=Tag.ADMINISTR
     async def post(self, request: ApiRequest) -> list[dict[str, Any]]:
         """Begin it. Answers with the rows that `GET /api/cluster/disks` has for these nodes."""
         node, names = request.node, _named_nodes(request)
-        await request.require(Capability.SHRINKING)
         text = f"shrink the stores of {', '.join(names)}"
         node.changes.audit_eventually(request.caller, Detail("cluster", "shrink_begun", text=text))
         return await ask_disks(node.queries, names, DiskUse(shrinks=True))

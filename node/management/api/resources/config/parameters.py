@@ -11,7 +11,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.policies.parameter import Parameter, protection_parameter_name
 from node.broker.metadata.records import NAME_SIZE_MAX
-from node.broker.version import Capability
 from node.links.kinds import KINDS
 from node.links.quantities import normalize_parameter
 from node.links.spec import Unsupported
@@ -143,7 +142,6 @@ def find_parameter(request: ApiRequest, vhost: str, component: str) -> Parameter
 
 
 async def _set(request: ApiRequest, vhost: str, component: str) -> Created | None:
-    await request.require(Capability.PARAMETERS)
     if component in ENDPOINT_BY_COMPONENT:
         raise errors.bad_request(f"{component} is not a parameter: use {ENDPOINT_BY_COMPONENT[component]}")
     if len(component) > NAME_SIZE_MAX:
@@ -170,7 +168,6 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
 
 
 async def clear_parameter(request: ApiRequest, parameter: Parameter) -> None:
-    await request.require(Capability.PARAMETERS)
     _, vhost, component, name, _ = parameter
     await request.change(
         f"{_describe_parameter(vhost, component, name)}: deleted",

@@ -10,7 +10,7 @@ import json
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Annotated, Any, ClassVar
+from typing import Annotated, Any
 
 from pydantic import AfterValidator, Field
 
@@ -29,7 +29,6 @@ from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import CONFINED_POLICY, POLICY_COMPONENT, ExchangeRecord, QueueRecord
 from node.broker.quantities import normalize_definition
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, argument_of_policy_key
-from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.links.federation.upstreams import policy_errors
 from node.management.api import errors
@@ -86,7 +85,6 @@ class OnePolicy(
 ):
     """One policy."""
 
-    required_versions: ClassVar = {"PUT": Capability.POLICIES, "DELETE": Capability.POLICIES}
     is_operator = False
 
     def subject(self, request: ApiRequest) -> Subject:
@@ -200,7 +198,7 @@ async def _validated_proposal(
     """Validate the policy of a request. Raises 400."""
     vhost, name = request.vhost, request["policy"]
     body = request.body(PolicyBody)
-    await request.require(version_of_definition(body.definition, is_operator=is_operator))
+    await request.require(version_of_definition(body.definition))
     check_fits_frame(body.definition)
     with suppress(PreconditionFailed):  # the command raises it again
         await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command

@@ -10,7 +10,7 @@ carries that from one request to the next.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from node.broker.effects import MessagesSent
 from node.broker.metadata.records import QueueRecord
@@ -41,7 +41,6 @@ _FIELD_BY_MISFIT: Final = {
     Misfit.EXPIRES: "would_expire",
 }
 
-S = TypeVar("S", bound=Selection)
 Send = Callable[[list[FoundMessage]], Awaitable[int | MessagesSent]]
 """Takes messages from the source for a target, and returns those that it still had. Release 1.2 only counts them."""
 

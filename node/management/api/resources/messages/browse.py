@@ -83,8 +83,6 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         """
         record = await authorized_queue(request)
         params = browse_params(request)
-        if params.state == "retained":
-            await request.require(Capability.REPLAY)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
         if params.order == "log":
             await request.require(Capability.COMPLETE_SELECTIONS)
@@ -102,7 +100,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         left_bytes, ids = PAGE_BYTES_MAX, set[str]()
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                if (browse_id := each.browse_id(request.view)) in ids:
+                if (browse_id := each.browse_id()) in ids:
                     continue
                 ids.add(browse_id)
                 size_bytes = len(each.record.header) + min(each.size_bytes, truncate)

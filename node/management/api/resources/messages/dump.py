@@ -58,7 +58,7 @@ class DumpMessages(Resource, path="queues/{vhost}/{queue}/dump", is_long=True):
                 if len(ids) == count or size_bytes >= PAGE_BYTES_MAX:
                     search.cursor = each.cursor
                     break
-                ids.append(each.browse_id(request.view))
+                ids.append(each.browse_id())
                 packed.append(pack_message(dumped_of(each)))
                 size_bytes += len(packed[-1])
         head = {"ids": ids, **await continuation(request, record, search, bound)}

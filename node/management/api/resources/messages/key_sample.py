@@ -16,14 +16,12 @@ from node.broker.queues.commands import find
 from node.broker.queues.commands.hollow import FoundSpan
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.sampling import pick_ready
-from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LARGE_MESSAGE_BYTES, Resource
 from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, authorized_queue
-from node.management.partial_results import require_shards
 from node.management.queries import SILENCE_S_MAX
 from node.management.stats.keys import SHOWN_KEY_BYTES_MAX, MessageKey
 from node.management.stats.shard_queries import ShardQuery
@@ -39,7 +37,6 @@ READ_BYTES_MAX: Final = 256 << 20
 READ_S_MAX: Final = 5.0
 HEADER_NAMES_MAX: Final = 50
 """So many are listed, from as many messages."""
-UPGRADE_ADVICE: Final = ", or upgrade a node that has the queue: release 1.1 takes no samples"
 BY_EXCHANGE: Final = "exchange"
 BY_PROPERTY: Final = (
     "app-id", "user-id", "type", "content-type", "correlation-id", "message-id", "reply-to", "priority",
@@ -75,10 +72,7 @@ class QueueKeySample(Resource, path="queues/{vhost}/{queue}/keys/sample"):
         if record.settings.is_stream:
             raise errors.bad_request(f"queue '{record.name}' is a stream, which has no backlog: browse it")
         query = SampleKeys([record.group], record.uid, params.by, params.size, min(params.count, COUNT_MAX))
-        rows, unreachable = await request.node.stats.query_shards(query.shards, lambda _: query)
-        is_upgrading = request.view.cluster.awaits_upgrade_to(Capability.KEY_SAMPLES)
-        require_shards(unreachable, UPGRADE_ADVICE if is_upgrading else "")
-        (sample,) = rows
+        (sample,) = await request.node.stats.query_shard(query)
         request.node.changes.check_not_moved(record)
         return {"by": params.by, **sample}
 

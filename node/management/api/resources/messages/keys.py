@@ -10,7 +10,6 @@ from node.broker.queue_arguments import settings_of
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.ordering.backlogs import KeyBacklog
 from node.broker.queues.ordering.summary import BusyKey
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
@@ -53,9 +52,6 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
             )
             raise errors.bad_request(f"queue '{record.name}' has no {missing}: {SAMPLE_ADVICE}")
         only = None if params.key is None else crc32(check_unicode("key", params.key))
-        await request.require(
-            Capability.FAIR_QUEUES if is_backlog or only is not None else Capability.ORDERED_QUEUES
-        )
         query = ShardKeys([record.group], record.uid, min(params.count, COUNT_MAX), only, is_backlog)
         rows = await request.node.stats.query_shard(query)
         request.node.changes.check_not_moved(record)
@@ -89,7 +85,7 @@ async def answer_keys(view: NodeView, query: ShardKeys) -> AsyncIterator[list[An
     for busy in machine.busy_keys(query.uid, query.count, query.only):
         found = await read_key(view, group, order_by, busy.message)
         provenance = found.provenance or Provenance(generation_of(machine, query.uid), *busy.message)
-        rows.append({"key": found.name, **_show(busy, message_id_of(view, provenance, found.ts), now_ms)})
+        rows.append({"key": found.name, **_show(busy, message_id_of(provenance, found.ts), now_ms)})
         await yield_if_due()
     yield rows
 

@@ -17,7 +17,6 @@ from node.broker.queues.commands import hollow
 from node.broker.queues.commands.framing import MalformedCommand
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.moves.entry_runs import EntryRuns
-from node.broker.version import Capability
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
 from node.management.view.node import NodeView
@@ -46,7 +45,7 @@ async def translate(
     A message that is gone gets an id between those of its neighbours, which may be that of the next one.
     """
     metadata = stats.local.view.metadata
-    if metadata.version < Capability.PLANNED_MOVES or metadata.moves.last(record.uid) is NO_MOVE:
+    if metadata.moves.last(record.uid) is NO_MOVE:
         return 0, dict(zip(ids, ids, strict=True))
     left, found = sorted(set(ids)), dict[Provenance, Provenance]()
     while True:

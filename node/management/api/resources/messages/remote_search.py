@@ -157,9 +157,7 @@ def _pack_found(found: FoundMessage) -> list[Any]:
     exchange, routing_key, header, _ = found.record
     head = (exchange, routing_key, b64encode(header).decode())
     row = [str(found.cursor), found.run, found.ts, found.is_dead_letter, head, found.size_bytes]
-    return (
-        [*row, found.moved_provenance] if found.moved_provenance else row
-    )  # release 1.0 fails on a longer row
+    return [*row, found.moved_provenance] if found.moved_provenance else row
 
 
 def _unpack_found(row: Any, body: bytes) -> FoundMessage:
@@ -176,7 +174,7 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
 
 
 def _pack_filters(filters: Filters) -> Row:
-    """A field that has its default is left out, because an older release fails on one that it does not know."""
+    """A field that has its default is left out, because release 1.2 fails on one that it does not know."""
     names = filters.names
     given = [each.name for each in fields(filters) if getattr(filters, each.name) != each.default]
     return {name: getattr(filters, name) for name in given} | {

@@ -10,7 +10,6 @@ from pydantic import Field
 from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import ExactModel, Flag, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
@@ -89,7 +88,6 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
         until_ms = request.params(DropParams).until_ms
         record = await authorized_queue(request, action="configure")
         refuse_stream(record, "truncate it")
-        await request.require(Capability.LASTING_HISTORY)
         period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
         until = "now" if until_ms is None else _format_time(until_ms)
         command = partial(drop_history, uid=record.uid, period=period)
@@ -121,7 +119,6 @@ async def _open(request: ApiRequest, *, is_change: bool) -> QueueRecord:
         await request.require_access("write", "queue", request["queue"])
     record = await authorized_queue(request)
     refuse_stream(record, "its readers choose where they begin")
-    await request.require(Capability.REPLAY)
     return record
 
 

@@ -34,7 +34,6 @@ from node.broker.queues.browse import (
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.log_order import browse_by_place, is_in_log_order
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import (
@@ -48,7 +47,6 @@ from node.management.api.parsing.models import (
 )
 from node.management.api.resources.messages.demand import Demand
 from node.management.api.resources.messages.run_reader import Batches, RunContent, content_of, is_lost
-from node.management.view.node import NodeView
 from node.message.field_types import Decimal, shown
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
@@ -255,7 +253,7 @@ class Filters:
         ids = self.ids
         return ids is None or any(
             bisect_left(ids, each) < bisect_right(ids, each)
-            for each in (_id_of(provenance, None), _id_of(provenance, ts))
+            for each in (message_id_of(provenance, None), message_id_of(provenance, ts))
         )
 
     def matches_age(self, age_ms: int) -> bool:
@@ -299,19 +297,15 @@ def records_by_command(places: Iterable[Provenance]) -> dict[tuple[int, int], fr
     return {command: frozenset(records) for command, records in names.items()}
 
 
-def message_id_of(view: NodeView, provenance: Provenance, ts: int | None) -> str:
-    """A rollback gives a place in the log to another message, so an id has the time too. Release 1.0 cannot read it."""
-    return _id_of(provenance, ts if view.metadata.version >= Capability.DATED_IDS else None)
+def message_id_of(provenance: Provenance, ts: int | None) -> str:
+    """A rollback gives a place in the log to another message, so an id has the time too."""
+    rest = (ts or 0, provenance.generation) if provenance.generation else () if ts is None else (ts,)
+    return "-".join(map(str, (*provenance.place, *rest)))
 
 
 def generation_of(machine: QueueMachine | None, uid: int) -> int:
     queue = machine.stored_queues().get(uid) if machine is not None else None
     return queue.generation if queue is not None else 0
-
-
-def _id_of(provenance: Provenance, ts: int | None) -> str:
-    rest = (ts or 0, provenance.generation) if provenance.generation else () if ts is None else (ts,)
-    return "-".join(map(str, (*provenance.place, *rest)))
 
 
 def _id_has_timestamp(message_id: str) -> bool:
@@ -362,11 +356,11 @@ class FoundMessage(NamedTuple):
     def provenance(self) -> Provenance:
         return self.moved_provenance or Provenance(0, *self.cursor.position[3:])
 
-    def browse_id(self, view: NodeView) -> str:
+    def browse_id(self) -> str:
         """Stable for as long as the message is in the queue. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
-        return message_id_of(view, self.provenance, self.ts)
+        return message_id_of(self.provenance, self.ts)
 
 
 class ReplicaView(Protocol):

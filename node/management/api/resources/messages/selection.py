@@ -14,7 +14,6 @@ from pydantic import BeforeValidator
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, ExactModel, Flag
 from node.management.api.request import ApiRequest
@@ -109,7 +108,6 @@ async def select(
         delay_ms, due_ms: the new time of the messages, by which those are known that have been changed already.
     """
     refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
-    await request.require(Capability.QUEUE_OPERATIONS)
     body.check()
     if body.state in ("held", "unacked"):
         raise errors.bad_request("the operation does not apply to messages in this state")
@@ -150,7 +148,7 @@ async def count_escaped(
     states: tuple[MessageState, ...],
 ) -> None:
     """Report those of some messages that a consumer took before their command was applied, if they still exist."""
-    ids = [each.browse_id(request.view) for each in messages if each.cursor.position[3:] in page.final]
+    ids = [each.browse_id() for each in messages if each.cursor.position[3:] in page.final]
     if not ids:
         return
     params = SearchParams.parse({"ids": ids})

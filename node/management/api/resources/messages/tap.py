@@ -142,7 +142,6 @@ async def read_tap(request: ApiRequest, query: ReadTap, show: Callable[[Copy], R
     )
     copies.sort(key=attrgetter("at_ms"))
     messages = await map_cooperatively(show, copies[: FULL_TAPS_PER_ANSWER_MAX * query.copies])
-    # A node of an older release answers without a row.
     silent = set(request.view.names.values()) - {node["node"] for node in nodes}
     return {
         "messages": [message for message in messages if message is not None],
@@ -153,9 +152,9 @@ async def read_tap(request: ApiRequest, query: ReadTap, show: Callable[[Copy], R
 
 
 def _decode(exchange: str, row: list[Any]) -> Copy:
-    at_ms, routing_key, header, body, body_bytes, *newer = row
+    at_ms, routing_key, header, body, body_bytes, is_routed = row
     record = Record(exchange, routing_key, b64decode(header), b64decode(body))
-    return Copy(at_ms, record, body_bytes, is_routed=newer[0] if newer else None)
+    return Copy(at_ms, record, body_bytes, is_routed)
 
 
 def _has_forbidden_topic(reader: Principal, exchange: str, copy: Copy) -> bool:

@@ -13,7 +13,7 @@ class Doctor(Resource, path="doctor", read_tag=Tag.MONITORING, is_long=True):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Check the cluster against it. The status is 200 whatever is found.
 
-        `findings` have a `problem`, a `remedy` and `commands`. `unchecked` has the items that a silent node, an older
-        release or the caller's rights leave open, and `unknown` what no node can know. `passed` names all other items.
+        `findings` have a `problem`, a `remedy` and `commands`. `unchecked` has the items that a silent node or the
+        caller's rights leave open, and `unknown` what no node can know. `passed` names all other items.
         """
         return await examine(request)

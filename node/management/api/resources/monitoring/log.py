@@ -33,7 +33,7 @@ class Log(Resource, path="log", read_tag=Tag.MONITORING):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """The latest lines from each node's log buffer, newest first.
 
-        `unreachable` (deprecated alias: `silent`) lists the nodes that did not respond.
+        `unreachable` lists the nodes that did not respond.
         """
         params = request.params(LogParams)
         node, count = params.node, min(params.count, LINES_MAX)
@@ -41,4 +41,4 @@ class Log(Resource, path="log", read_tag=Tag.MONITORING):
         reported = await request.node.queries.ask_all(LogLines(node, query))
         newest = sorted(reported.rows, key=lambda line: line["at_ms"], reverse=True)
         unreachable = [name for name in reported.unreachable if node in ("", name, node_name_of(name))]
-        return {"lines": newest[:count], "unreachable": unreachable, "silent": unreachable}
+        return {"lines": newest[:count], "unreachable": unreachable}

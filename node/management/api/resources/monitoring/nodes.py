@@ -29,7 +29,7 @@ RABBIT_NODE_PREFIX = "rabbit@"
 """Tools such as the Nagios checks prefix node names with this."""
 ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
 TRAILING_COLUMNS = ("cpu_ms", "cpu_ms_details")
-"""Newer than the others. Scripts count the columns of CSV, so each older one keeps its place."""
+"""They come after all other fields, because scripts count the columns of CSV."""
 
 
 class AllNodes(Resource, path="nodes", read_tag=Tag.MONITORING):

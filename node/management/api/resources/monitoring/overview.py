@@ -116,7 +116,7 @@ async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any
 async def show_deliveries(request: ApiRequest) -> dict[str, Any]:
     """The part of `/api/overview` about stuck consumers, and about how long messages wait.
 
-    It covers what the caller may see. A node of an older release counts as one that has not answered.
+    It covers what the caller may see.
     """
     rows = (await request.node.queries.ask_all(DeliverySummary(visibility_filter(request)))).rows
     nodes, counts, worst, recent, uids = zip(*[row[:5] for row in rows], strict=True)

@@ -34,7 +34,3 @@ class Watch(Resource, path="watch"):
         if not is_list or len(paths) > PATHS_MAX:
             raise errors.bad_request(f"ask must be a JSON list of at most {PATHS_MAX} paths")
         return EventStream(paths)
-
-
-class DeprecatedWatch(Watch, path="news", operation="LiveNews", is_deprecated=True):
-    """Deprecated alias of `/api/watch`."""

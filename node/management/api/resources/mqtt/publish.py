@@ -6,7 +6,6 @@ from urllib.parse import quote
 
 from pydantic import Field
 
-from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed, ResourceError
 from node.management.api import errors
 from node.management.api.internal_client import InProcessConnection, InternalClient
@@ -57,7 +56,6 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         """Publish one message. `routed` says whether a subscriber or a queue has matched; it is null at QoS 0."""
         vhost, body = request.vhost, request.body(MqttPublishBody)
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
-        await request.require(Capability.TOPICS)
         service = request.node.actions.mqtt_service()
         core = _Connection(service.options, request.view.now_ms())
         peer = request.node.accept(partial(_Session, service=service, core=core))

@@ -24,7 +24,7 @@ from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.connections import NO_ACCESS
-from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of, read_page
+from node.management.api.resources.mqtt.paging import PageParams, Rows, check_text, page_of
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.interfaces import UnansweredError
 from node.management.mqtt.queries import (
@@ -115,17 +115,10 @@ async def _find(request: ApiRequest, vhost: str, client_id: str) -> list[Session
 
 
 async def _read(request: ApiRequest, query: ShardSessions) -> bytes:
-    """The page refreshes its lists by itself, so a replica is asked. One of release 0.4.0 answers only a command."""
-    [shard], vhost = query.shards, query.vhost
-    if request.view.mqtt.is_ready(shard):
-        for page in (await request.node.stats.query_shards([shard], lambda _shards: query)).rows:
-            await yield_to_loop()  # the pages of all shards may come in one turn
-            return b64decode(page)
-    if query.is_exact:
-        command = partial(mqtt_commands.find_session, vhost=vhost, client_id=query.client_id)
-    else:
-        command = partial(mqtt_commands.list_sessions, vhost=vhost, after=query.client_id, count=query.count)
-    return await read_page(request, shard, command)
+    """The page refreshes its lists by itself, so a replica is asked. Raises UnansweredError."""
+    (page,) = await request.node.stats.query_shard(query)
+    await yield_to_loop()  # the pages of all shards may come in one turn
+    return b64decode(page)
 
 
 async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerator[list[SessionInfo]]:

@@ -12,7 +12,6 @@ from pydantic import Field
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands.forgetting import RememberedState, forget
-from node.broker.version import Capability
 from node.control.name_eviction import STATE_LABELS
 from node.errors import ResourceLocked
 from node.management.api import errors
@@ -86,7 +85,6 @@ class PublisherNamesOfStream(PublisherNames, path="publisher-names/{vhost}/{queu
 async def _forget(request: ApiRequest, what: RememberedState, before_ms: int = 0) -> dict[str, Any]:
     is_of_streams = what is not RememberedState.DEDUP_IDS
     records = await _selected_queues(request, is_of_streams=is_of_streams)
-    await request.require(Capability.FORGETTING)
     vhost, name = request.path.get("vhost", ""), request.path.get("queue", "")
     kind = "stream" if is_of_streams else "queue"
     place = (f"{kind} {name!r}" if name else f"all {kind}s") + (f" in vhost {vhost!r}" if vhost else "")

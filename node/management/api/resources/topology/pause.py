@@ -3,7 +3,6 @@
 from node.broker.effects import Rejection
 from node.broker.metadata.conditions import Subject
 from node.broker.queues.commands import pause_queue
-from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
@@ -31,7 +30,6 @@ async def _set_paused(request: ApiRequest, *, is_paused: bool) -> None:
     record = find_queue(request)
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
-    await request.require(Capability.QUEUE_OPERATIONS)
     record = errors.found_or_404(await request.node.changes.queue_after_cutover(record.uid))
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
     reply = await request.node.changes.submit_to_queue(

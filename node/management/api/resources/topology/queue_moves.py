@@ -12,7 +12,6 @@ from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import MOVE_PLANS_MAX, MoveReason, QueueRecord
 from node.broker.queues.moves.weights import OVERHEAD_BYTES
-from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, ExactModel, takes
@@ -46,7 +45,6 @@ class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMI
         """Begin it: to a `shard`, to be `with` a queue, or else to a shard with room. Answers as `GET` does."""
         _check_movable(request, find_queue(request))
         destination = request.body(Destination)
-        await request.require(Capability.PLANNED_MOVES)
         record = await find_queue_after_cutover(request)
         target = _choose_target(request, record, destination)
         if target == record.group:

@@ -276,11 +276,9 @@ def show_order_and_fairness(record: QueueRecord, queue_stats: QueueStats | None)
 
 
 def _show_capacity_and_ram(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
-    """Only an exclusive queue keeps its messages in memory. A replica of an older release measures no capacity."""
+    """Only an exclusive queue keeps its messages in memory."""
     ready, unacked = queue_stats[:2]
-    has_backlog = ready and not record.settings.is_stream
-    capacity = float(queue_stats.consumers > 0 and not has_backlog and queue_stats.pause is None)
-    capacity = capacity if queue_stats.capacity is None else queue_stats.capacity
+    capacity = queue_stats.capacity or 0.0
     ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
     return {
         "consumer_capacity": capacity,

@@ -137,7 +137,7 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
 
 
 class QueuesOfUser(Resource, path="users/{user}/queues"):
-    """The queues that a user has declared, since release 1.1."""
+    """The queues that a user is known to have declared."""
 
     @takes(query=ListParams, ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:

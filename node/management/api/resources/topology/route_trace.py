@@ -49,8 +49,8 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route", serves_
         """Report which queues a message would reach, and through which bindings.
 
         `subscribers` are those of the queues that it reaches by an MQTT filter, and `mqtt_nodes` the nodes whose clean
-        sessions would get it. `random` (deprecated alias: `by_chance`) is true if the next message may be routed
-        differently. 400 for an internal exchange.
+        sessions would get it. `random` is true if the next message may be routed differently. 400 for an internal
+        exchange.
         """
         await request.node.changes.read_barrier()
         find_exchange(request)
@@ -68,7 +68,6 @@ class ExchangeRoute(Resource, path="exchanges/{vhost}/{exchange}/route", serves_
             "bindings": map(partial(show_binding, request), trace.bindings),
             "alternates": [{"source": source, "destination": target} for source, target in trace.alternates],
             "random": route.is_random,
-            "by_chance": route.is_random,
         }
 
 
@@ -81,7 +80,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
 
         `exchanges` has those that the bindings name, and those that the search finds with an alternate exchange.
         With `exchange`, `sources` names the first exchanges that pass messages on to it.
-        `truncated` (deprecated alias: `is_cut`) is true if there are more than `count` of either.
+        `truncated` is true if there are more than `count` of either.
         """
         vhost, metadata = request.vhost, request.metadata
         params = request.params(TopologyParams)
@@ -96,15 +95,13 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
         if params.exchange is not None:
             names.append(params.exchange)
         exchanges = filter(None, [metadata.topology.exchange(vhost, name) for name in dict.fromkeys(names)])
-        is_truncated = max(len(matches), len(with_alternate)) > count
         answer: dict[str, Any] = {
             "bindings": map(partial(show_binding, request), shown),
             "exchanges": [
                 {"name": record.name, "type": record.type, "alternate": record.alternate}
                 for record in exchanges
             ],
-            "truncated": is_truncated,
-            "is_cut": is_truncated,
+            "truncated": max(len(matches), len(with_alternate)) > count,
         }
         if params.exchange is not None:
             answer["sources"] = _sources_of(request, params.exchange, with_alternate, count)

@@ -13,7 +13,6 @@ from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import ExactModel, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
@@ -132,12 +131,7 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
             rows = await _query_name_rows(request, partial(ShardReaders, [record.group], record.uid, None))
             shown["offsets"] = await _numbers_by_name(rows, shift=-1)
         if kind != "offset":
-            is_known = request.view.has_version(record.group, Capability.STREAM_NAMES)
-            rows = (
-                await _query_name_rows(request, partial(ShardPublishers, [record.group], record.uid))
-                if is_known
-                else []
-            )
+            rows = await _query_name_rows(request, partial(ShardPublishers, [record.group], record.uid))
             shown["writers"] = await _numbers_by_name(rows)
         request.node.changes.check_not_moved(record)
         return shown
@@ -258,10 +252,6 @@ async def _submit(
     )
     if reply is Rejection.IN_USE:
         raise errors.bad_request(f"reader '{request['name']}' is attached: stop its consumers first")
-    if reply is Rejection.TOO_MANY_NAMES:
-        raise errors.bad_request(
-            "the stream takes no more readers until all nodes are upgraded: delete one first"
-        )
     if isinstance(reply, Rejection):
         raise errors.not_found()  # it was deleted at the same time
     return reply

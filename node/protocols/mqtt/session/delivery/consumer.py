@@ -10,7 +10,6 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.consuming import await_acks
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Capability
 from node.errors import InternalError
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
@@ -166,10 +165,8 @@ class QueueConsumer(ClientConsumer, ABC):
         return runs
 
     def _drop(self, first: int, last: int, *, is_expired: bool) -> None:
-        """Tell the queue why it loses these. The ack frees their credit here, and ends them in an older group."""
-        node = self.session.node
-        if node.has_version(self.group, Capability.BOOKS):
-            node.submit(self.group, commands.drop(self.id, [(first, last)], is_expired=is_expired))
+        """Tell the queue why it loses these. The ack frees their credit here."""
+        self.session.node.submit(self.group, commands.drop(self.id, [(first, last)], is_expired=is_expired))
         self.ack(first, last)
 
     def _read(self, piece: Slice) -> list[tuple[Header, list[bytes]]]:
@@ -201,13 +198,8 @@ class QueueConsumer(ClientConsumer, ABC):
 
     def _await_acks(self, first: int, count: int) -> None:
         """The group must assume QoS 0, so it has freed the unique ids of these deliveries. They last until the ack."""
-        node = self.session.node
-        if (
-            self.is_ordered
-            and self.settings.is_unique
-            and node.has_version(self.group, Capability.SETTLE_ON_SEND)
-        ):
-            node.submit(self.group, await_acks(self.id, [(first, first + count - 1)]))
+        if self.is_ordered and self.settings.is_unique:
+            self.session.node.submit(self.group, await_acks(self.id, [(first, first + count - 1)]))
 
     def write_shared(self, _consumer: ClientConsumer, _piece: Slice, _records: SharedRecords) -> bool:
         return False

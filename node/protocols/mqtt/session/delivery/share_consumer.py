@@ -8,7 +8,6 @@ from node.broker.queues import commands
 from node.broker.queues.mqtt.commands import keep_with_member, move_to_member_queue
 from node.broker.topics.names import is_reserved
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Capability
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options
@@ -126,13 +125,11 @@ class ShareConsumer(QueueConsumer):
     def _commit_and_send(
         self, task: Task, header: Header, payloads: list[bytes], options: Subscription | Options, first: int
     ) -> Script:
-        """A group of release 1.1 can only settle the messages, and then ignores their acks."""
         session, outbound, last = self.session, self._outbound, first + len(payloads) - 1
         packet_ids = outbound.new_packet_ids(len(payloads))
         outbound.stages.update(dict.fromkeys(packet_ids, Stage.HAND_OVER_COMMITTED))
         self._await_acks(first, len(payloads))
-        can_keep = session.node.has_version(self.group, Capability.LAST_ATTEMPTS)
-        command = (keep_with_member if can_keep else commands.settle)(self.id, [(first, last)])
+        command = keep_with_member(self.id, [(first, last)])
         session.node.submit(self.group, command + commands.sync_point(task.request(self.group)))
         yield
         if session.ended:

@@ -14,7 +14,6 @@ from functools import partial
 from typing import Final
 
 from cluster.token_bucket import TokenBucket
-from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, IF_SHORT_BIT
@@ -47,7 +46,7 @@ from node.session.publishing.bundler import Bundler
 from node.session.publishing.fanout_window import FanoutWindow, await_queues, piece_messages_max
 from node.session.publishing.publisher import fanout_window_of
 from node.session.publishing.route_cache import RoutePlan
-from node.session.publishing.router import MetadataBehind, QueueHeld, QueueMoving, TopicPlans
+from node.session.publishing.router import QueueHeld, QueueMoving, TopicPlans
 
 NUMBERS_REMEMBERED_MAX: Final = 65_536
 """A packet id that is never released keeps the targets remembering at most so many later numbers."""
@@ -323,9 +322,7 @@ class Publishing:
                 yield from self._route(batch)
 
     def _split_into_stages(self, batch: Batch) -> Iterable[list[Run]]:
-        """A node of an older release would take `ALREADY_ROUTED` for a number, and route the repeat."""
-        is_numbered = batch.has_qos2 and self._persistent_subscriptions is not None
-        if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Capability.ROUTED_MARKS)):
+        if not batch.has_qos2 or self._persistent_subscriptions is None:
             return (batch.runs,)
         self._watermark = self._watermark or LowWatermark({})
         return self._watermark.stages(batch.runs)
@@ -433,13 +430,8 @@ class Publishing:
             return None
         try:
             plan = self._plans.plan(
-                header.topic,
-                partial(amqp_properties_of, header),
-                self._no_local_queue_uid,
-                is_current=batch.is_current,
+                header.topic, partial(amqp_properties_of, header), self._no_local_queue_uid
             )
-        except MetadataBehind:
-            return self._await_metadata(batch)
         except QueueMoving as obstacle:
             if isinstance(obstacle, QueueHeld):
                 session.context.pressure.hold_up(session, obstacle.uid)
@@ -510,10 +502,12 @@ class Publishing:
     def _plan_for_qos0(self, plan: RoutePlan) -> RoutePlan:
         """Only the shard of a subscriber's queue knows its length, and whether it has a client. So that decides."""
         session = self.session
-        if not plan.has_conditional:
-            needed = Capability.IF_SHORT if session.service.options.queues_qos0 else Capability.IF_CONSUMED
-            if not all(session.node.has_version(group, needed) for group in plan.groups):
-                return plan
+        if (
+            not plan.has_conditional
+            and session.service.options.queues_qos0
+            and not all(session.node.has_version(group, Capability.IF_SHORT) for group in plan.groups)
+        ):
+            return plan
         return plan.conditional(self._qos0_conditions)
 
     def _qos0_conditions(self, uid: int) -> int:

@@ -211,9 +211,7 @@ def _plan(service: MqttService, plans: TopicPlans, will: _Will) -> RoutePlan | N
         service.node.metadata.topology.queue(will.vhost, session_queue_name(will.client_id)),
     )
     try:
-        return plans.plan(
-            header.topic, partial(amqp_properties_of, header), own.uid if own else 0, is_current=True
-        )
+        return plans.plan(header.topic, partial(amqp_properties_of, header), own.uid if own else 0)
     except QueueMoving:
         return None
 

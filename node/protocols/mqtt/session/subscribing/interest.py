@@ -18,7 +18,6 @@ from node.broker.effects import PeerAnnouncement
 from node.broker.metadata.mqtt.changes import join_mqtt
 from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.version import Capability
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
 from node.session.pending_requests import Script, Signal, Task
@@ -38,15 +37,12 @@ class Announcement(NamedTuple):
     Args:
         join_uid: the sender's; see `Interest.join`.
         is_first, is_last: of the pages of a whole table.
-        revision: the metadata has the sender's new persistent subscriptions from here on. Only nodes without leases
-            need it.
     """
 
     join_uid: int
     changes: list[Change]
     is_first: bool = False
     is_last: bool = False
-    revision: int = 0
 
 
 def _size_of(change: Change) -> int:
@@ -60,11 +56,10 @@ def _split_into_pages(changes: list[Change]) -> Iterator[list[Change]]:
 class _ChangeBatch:
     """The changes of one turn, and the SUBACKs that wait for them."""
 
-    __slots__ = ("arrived", "awaited", "changes", "revision")
+    __slots__ = ("arrived", "awaited", "changes")
 
     def __init__(self) -> None:
         self.changes: dict[tuple[str, str], bool] = {}
-        self.revision = 0
         self.arrived = Signal()
         self.awaited: dict[int, None] = {}
 
@@ -123,40 +118,30 @@ class Interest:
 
     def await_metadata(self, script: Task) -> Script:
         """Wait until the peers route by the filters that the metadata has here: by their leases, as for a binding."""
-        revision = self._node.metadata.revision
-        if self._has_leases:
-            self._node.await_peers(script.request(METADATA_GROUP), revision)
-            yield
-        else:
-            self._unsent_batch.revision = max(self._unsent_batch.revision, revision)
-            yield from self.await_peers(script)
+        self._node.await_peers(script.request(METADATA_GROUP), self._node.metadata.revision)
+        yield
 
     def await_peers(self, script: Task) -> Script:
         """Wait until the peers route by all changes so far."""
         self.has_changes = True
         yield from script.wait(self._unsent_batch.arrived)
-        while self._outdated_peers and self._has_leases:
+        while self._outdated_peers:
             yield from script.wait(self.join())
         self._node.await_peers(script.request(METADATA_GROUP), self.join_uid)
         yield
-
-    @property
-    def _has_leases(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Capability.LEASES)
 
     def send(self) -> None:
         sent, self._unsent_batch, self.has_changes = self._unsent_batch, _ChangeBatch(), False
         self.follow_peers()
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
-        if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
+        if changes or self._in_flight:  # a filter of an earlier round may be what is awaited
             sent.awaited = dict.fromkeys(self._peer_boot_epochs)
         *earlier, last = list(_split_into_pages(changes)) or [[]]
         self._in_flight[sent] = None
         for peer in list(sent.awaited):
             for page in earlier:
                 self._announce(peer, Announcement(self.join_uid, page))
-            announcement = Announcement(self.join_uid, last, revision=sent.revision)
-            self._requests.run(self._await_arrival, sent, peer, announcement)
+            self._requests.run(self._await_arrival, sent, peer, Announcement(self.join_uid, last))
         self._on_peer_ack(sent, 0)
 
     def forget(self, peer: int) -> None:
@@ -232,8 +217,9 @@ class Interest:
     # Receiving
 
     def receive(self, effect: PeerAnnouncement) -> None:
-        peer, announcement, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
-        topics.expect(announcement.revision)
+        # Release 1.2 sends a further field, which means nothing under leases.
+        announcement = Announcement(*json.loads(effect.payload)[: len(Announcement._fields)])
+        peer, topics = effect.origin, self._topics
         if announcement.is_first:
             self._join_uid_by_peer[peer], self._partial_table_peers[peer], topics.remote[peer] = (
                 announcement.join_uid,

@@ -18,7 +18,6 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription, session_queue_name
-from node.broker.version import Capability
 from node.errors import AmqpError, ResourceLocked
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
@@ -135,8 +134,7 @@ class PersistentSubscriptions(Subscriptions):
         if not added:
             return
         session = self.session
-        is_first = not self.queue_uid and session.generation == session.uid
-        if is_first and session.node.has_version(METADATA_GROUP, Capability.FIRST_SUBSCRIBE):
+        if not self.queue_uid and session.generation == session.uid:
             yield from self._add_with_queue(added, retained)
             return
         yield from self.declare_queue()
@@ -148,11 +146,10 @@ class PersistentSubscriptions(Subscriptions):
             yield from self._pin_qos(self._consumer, self._consumer.removed_qos)
         # An UNSUBSCRIBE of an earlier connection may be on its way, until a write of this one makes it void.
         is_written = is_new or (known is not None and known.generation != session.generation)
-        is_reply_held = session.node.has_version(METADATA_GROUP, Capability.LEASES)
         if is_written:
             yield from self._commit(added, ())
         self._adopt_filters(added)
-        if not (is_written and is_reply_held):
+        if not is_written:  # the reply to a write has waited for the peers
             yield from session.service.interest.await_metadata(session.script)
         if retained:
             yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))

@@ -7,7 +7,7 @@ from tests.management.api.client import ApiDriver
 
 
 def test_a_shrink_reaches_all_processes_of_the_named_nodes_and_no_other() -> None:
-    peers, asked = [member_name("n1", 2), "old", "silent"], []
+    peers, asked = [member_name("n1", 2), "starting", "silent"], []
 
     async def send(node: int, _query: bytes) -> list[bytes] | None:
         asked.append(node)
@@ -19,12 +19,12 @@ def test_a_shrink_reaches_all_processes_of_the_named_nodes_and_no_other() -> Non
     assert api("POST", "cluster/disks/shrink", {"names": ["n1", "n9"]}).status == 400
     (row,) = api("POST", "cluster/disks/shrink", {"names": ["n1"]}).json
     assert (asked, row["shrink"], row["allocated_bytes"]) == ([2], "running", 10)
-    _, old, silent = api("GET", "cluster/disks", user="watcher").json
-    assert "older release" in old["error"] and "does not answer" in silent["error"]
+    _, starting, silent = api("GET", "cluster/disks", user="watcher").json
+    assert "does not answer" in starting["error"] and "does not answer" in silent["error"]
 
 
 def test_a_scrub_needs_an_administrator_and_adds_up_the_processes() -> None:
-    peers = [member_name("n1", 2), "old", "silent"]
+    peers = [member_name("n1", 2), "starting", "silent"]
 
     async def send(node: int, _query: bytes) -> list[bytes] | None:
         return {2: [json.dumps([["idle", 5, 5, 1000, 9, 2, 1, "entry 7"]]).encode()], 3: []}.get(node)
@@ -36,5 +36,5 @@ def test_a_scrub_needs_an_administrator_and_adds_up_the_processes() -> None:
     (row,) = api("POST", "cluster/disks/scrub", {"names": ["n1"]}).json
     assert (row["state"], row["ended_ms"], row["damage"]) == ("running", None, "entry 7")
     assert row["outcome"] == "damage in 2 places, 1 not repaired"
-    _, old, silent = api("GET", "cluster/disks/scrub", user="watcher").json
-    assert "older release" in old["error"] and "does not answer" in silent["error"]
+    _, starting, silent = api("GET", "cluster/disks/scrub", user="watcher").json
+    assert "does not answer" in starting["error"] and "does not answer" in silent["error"]

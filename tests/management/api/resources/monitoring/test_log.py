@@ -36,8 +36,8 @@ def test_log_records_who_changed_what(api: ApiDriver) -> None:
     assert (newest["node"], newest["area"], newest["level"]) == ("n1", "changes", "info")
     assert ("'<b>'" in newest["message"], "'shop'" in oldest["message"]) == (True, True)
     assert len(lines(api, "count=1")) == 1
-    assert api("GET", "log").json["unreachable"] == api("GET", "log").json["silent"] == ["n2"]
-    assert api("GET", "log?node=n1").json["silent"] == []
+    assert api("GET", "log").json["unreachable"] == ["n2"]
+    assert api("GET", "log?node=n1").json["unreachable"] == []
 
 
 @pytest.mark.parametrize("query", ["node=n2", "area=tls", "level=error", "text=none"])

@@ -76,14 +76,6 @@ def test_errors_are_sent_as_events(api: ApiDriver) -> None:
     assert events[0][2]["reason"] == "Not monitor user"
 
 
-def test_deprecated_path_streams_the_same_events(api: ApiDriver) -> None:
-    old, new = [
-        api("GET", f'{path}?ask=["whoami"]').body.split(b"event: round")[0] for path in ("news", "watch")
-    ]
-    assert b'"guest"' in new and old == new
-    assert api("GET", "openapi.json").json["paths"]["/news"]["get"]["deprecated"]
-
-
 def test_client_that_left_before_the_stream_began_is_no_error() -> None:
     """The page drops its stream at each click. An exception would be a traceback in the log."""
     writer, poll = AsyncMock(), AsyncMock()

@@ -1,6 +1,5 @@
 """Sessions and retained messages of a simulated cluster, as any of its nodes shows them."""
 
-from collections.abc import AsyncIterator
 from typing import Any
 from urllib.parse import quote
 
@@ -74,18 +73,6 @@ def test_reading_sessions_writes_to_no_log(nodes: int) -> None:
         assert api("GET", "mqtt/sessions/%2F/d1").json["connected"]
     fleet.wait(500)
     assert logged() == before
-
-
-def test_sessions_are_read_by_a_command_if_no_replica_knows_the_query(
-    fleet: Fleet, api: ApiDriver, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def no_rows(*_arguments: object) -> AsyncIterator[list[Any]]:
-        yield []
-
-    monkeypatch.setattr(queries, "_sessions", no_rows)
-    fleet.persistent("a")
-    assert read_all(api, "sessions/%2F?count=4", "client_id") == ["a"]
-    assert api("GET", "mqtt/sessions/%2F/a").json["connected"]
 
 
 def test_session_is_shown_and_deleted_from_another_node(fleet: Fleet, api: ApiDriver) -> None:

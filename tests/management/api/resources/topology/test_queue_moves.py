@@ -3,7 +3,6 @@
 import pytest
 
 from cluster.replication.envelope import Health
-from node.broker.version import Behaviour
 from node.control.queue_moves import copy_sender, transfers
 from node.management.queue_moves import WAIT_REASONS
 from node.session.interfaces import QueueMoved
@@ -160,14 +159,6 @@ def test_room_that_other_moves_need_is_not_given_twice(site: Site) -> None:
     membership_of(site.cluster.cores[1]).lifecycle.usage.free[2] = 1010 * COUNT
     shard = record_of(site.cluster, "other").group % 3 + 1
     assert "other moves need" in site.api("POST", "queues/%2F/other/move", {"shard": shard}).json["reason"]
-
-
-def test_no_move_begins_during_an_upgrade() -> None:
-    cluster = SimCluster(1, 3, 2, is_upgraded=True, old_version=Behaviour.RELEASE_1_0)
-    wait(cluster, 1_500)
-    add_user(cluster, "guest", "administrator")
-    declare(cluster, client_of(cluster, 1), "q", durable=True)
-    assert "newest release" in apis_of(cluster)[1]("POST", MOVE).json["reason"]
 
 
 def test_move_that_is_given_up_says_why(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 
-from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams import merging
 from node.management.api.resources.messages import search
 from node.management.api.resources.messages.history_search import HistorySearch
@@ -115,7 +114,7 @@ def test_search_misses_nothing_when_a_merge_comes_between(monkeypatch: pytest.Mo
         return found
 
     found = asyncio.run(read())
-    offsets = [int(each.browse_id(api.core)) for each in found]
+    offsets = [int(each.browse_id()) for each in found]
     assert offsets == [int(each.record.body) for each in found] == list(range(30))
     assert found[1].cursor.position[3] == found[2].cursor.position[3], "they were merged"
 
@@ -139,14 +138,12 @@ def test_readers_show_their_lag_and_what_they_missed(api: ApiDriver) -> None:
     assert _attach(api, "a/b").take()[1].body == b"m5"
 
 
-def test_refusals_say_why_and_change_nothing(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(name_limits, "has_room_for_offset", lambda _stream, name, _version: name == b"busy")
+def test_refusals_say_why_and_change_nothing(api: ApiDriver) -> None:
     _attach(api, "busy")
     before = api("GET", LOG).json["stream"]
     for method, path, body, reason in (
         ("PUT", "log/readers/busy", {"offset": 1}, "is attached"),
         ("DELETE", "log/readers/busy", None, "is attached"),
-        ("PUT", "log/readers/other", {"offset": 1}, "delete one first"),
         ("PUT", "log/readers/other", {"offset": 11}, "next offset is 10"),
         ("PUT", "log/readers/other", {"offset": 1, "since_ms": 1}, "either"),
         ("PUT", f"log/readers/{'n' * 256}", {"offset": 1}, "255 bytes"),

@@ -57,7 +57,7 @@ class RecentLosses(Query, about="losses"):
     """The newest `count`, and the newest of each source, since the caller may not read all. Rows: `node`, `note`.
 
     Args:
-        has_harmless: also the drops that are no losses. Release 1.1 always sends them.
+        has_harmless: also the drops that are no losses.
     """
 
     vhosts: list[str]
@@ -167,7 +167,7 @@ async def _search_queue(
         search.left, search.left_bytes, search.ends_s = SEARCHED_MAX, SEARCHED_BYTES_MAX, ends_s
         async with aclosing(search.results()) as matches:
             async for each in matches:
-                place = _place_of(view, each)
+                place = _place_of(each)
                 if state == MessageState.READY and (reason := await _hold_reason(view, group, uid, each)):
                     place["held_by"] = reason
                 found.append((ids_of(each.record), place))
@@ -187,7 +187,7 @@ async def _hold_reason(view: NodeView, group: int, uid: int, found: FoundMessage
     )
 
 
-def _place_of(view: NodeView, found: FoundMessage) -> Row:
+def _place_of(found: FoundMessage) -> Row:
     state, position = found.run.state, found.cursor.position
     own: dict[MessageState, Row] = {
         MessageState.HELD: {"state": "unacked"},
@@ -198,7 +198,7 @@ def _place_of(view: NodeView, found: FoundMessage) -> Row:
         MessageState.RETAINED: {"state": "retained", "offset": position[2]},
     }
     return own[state] | {
-        "browse_id": found.browse_id(view),
+        "browse_id": found.browse_id(),
         "since_ms": found.ts or None,
         "redelivered": found.run.returns > 0,
     }

@@ -100,7 +100,6 @@ class TraceLosses(Resource, path="trace/losses"):
         query = RecentLosses(sight.vhosts(params), params.queue, count, params.all)
         rows, silent = await _query_nodes(request, query)
         events = await sight.events(rows["note"][::-1])  # those of one millisecond keep their order
-        events = [each for each in events if params.all or each["is_loss"]]
         return {"events": _latest_of_all_sources(events, count)[::-1], "silent_nodes": silent}
 
 
@@ -116,7 +115,7 @@ def _latest_of_all_sources(events: list[Row], count: int) -> list[Row]:
 
 
 async def _query_nodes(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]], list[str]]:
-    """The rows by their kind, and the silent nodes. One of an older release answers without a row."""
+    """The rows by their kind, and the silent nodes."""
     by_kind: dict[str, list[Any]] = defaultdict(list)
     for row in (await request.node.queries.ask_all(query)).rows:
         for kind, value in row.items():

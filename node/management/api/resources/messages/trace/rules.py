@@ -10,7 +10,6 @@ from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT, trace_rule_parameter_name
-from node.broker.version import Capability
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
@@ -59,7 +58,6 @@ class TraceRule(
         """Add it, or replace it and its end."""
         vhost, name, body = request.vhost, request["name"], request.body(RuleBody)
         _check(name, body)
-        await request.require(Capability.TRACING)
         key, running = trace_rule_parameter_name(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")

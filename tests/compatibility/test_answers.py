@@ -1,4 +1,4 @@
-"""Where releases 0.3.0 and 0.4.0 disagree, 0.4.0 wins. docs/operations/upgrade-from-older.md names each case."""
+"""Details of answers that scripts rely on, and that the recorded surface does not show."""
 
 import csv
 import io
