@@ -10,7 +10,6 @@ import argparse
 import contextlib
 import os
 import re
-import select
 import shutil
 import signal
 import subprocess
@@ -30,6 +29,7 @@ REFERENCE = (4, 2)
 """The series that Warren is compared with. An older one is refused."""
 INSTALL = "micromamba create -p DIR -c conda-forge rabbitmq-server=4.2, and put DIR/bin on PATH"
 START_S_MAX = 120
+END_POLL_S = 0.01
 FOLDER = SCRATCH / "warren-bench-rabbitmq"
 
 
@@ -159,11 +159,10 @@ class RabbitMq:
         shutil.rmtree(self._folder, ignore_errors=True)
 
     def _kill_all(self) -> None:
-        nodes = [os.pidfd_open(pid) for pid in self.pids()]
-        for node in nodes:
-            signal.pidfd_send_signal(node, signal.SIGKILL)
-            select.select([node], [], [])  # it has ended
-            os.close(node)
+        for pid in self.pids():
+            os.kill(pid, signal.SIGKILL)
+            while _is_running(pid):
+                time.sleep(END_POLL_S)
         while self._started:
             process = self._started.pop()
             with contextlib.suppress(ProcessLookupError):
@@ -260,6 +259,14 @@ class RabbitMq:
                 f"rabbitmqctl {' '.join(command)}: {(done.stderr or done.stdout).strip()[:300]}"
             )
         return None if done.returncode else done.stdout
+
+
+def _is_running(pid: int) -> bool:
+    """An ended process is a zombie until its parent has waited for it."""
+    try:
+        return "\nState:\tZ" not in Path(f"/proc/{pid}/status").read_text()
+    except OSError:
+        return False
 
 
 def _name(node: int) -> str:

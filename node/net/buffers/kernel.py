@@ -27,6 +27,7 @@ PACKET_BYTES_MAX: Final = 68 << 10
 """The kernel joins the packets of a network card, up to this size."""
 _RECEIVE_BYTES_DEFAULT_MAX: Final = 6 << 20
 _SO_MEMINFO, _SO_BUF_LOCK, _RECEIVE_LOCK = 55, 72, 2  # asm-generic/socket.h, linux/socket.h
+_TCP_NOTSENT_LOWAT: Final = 25  # linux/tcp.h; a Python that was built for an old glibc lacks the name
 _MEMINFO: Final = struct.Struct("I12xII")  # rmem_alloc, fwd_alloc, wmem_queued
 _TCP_INFO: Final = struct.Struct("148xI")  # tcpi_min_rtt, in microseconds
 _CLOSED: Final = (OSError, ValueError)
@@ -110,7 +111,7 @@ def _grow_by_low_water_mark(own: socket.socket, size_bytes: int) -> None:
 def limit_unsent(own: socket.socket, size_bytes: int) -> None:
     """The kernel still fills its last packet, with up to 64 KiB. The socket is writable below half of the size."""
     with suppress(*_CLOSED):
-        own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, size_bytes)
+        own.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, size_bytes)
 
 
 def discard_on_close(own: socket.socket) -> None:
