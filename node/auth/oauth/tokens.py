@@ -176,9 +176,8 @@ class TokenVerifier:
             if algorithm not in self._algorithms:
                 return f"its token is signed with {algorithm}, which is not in oauth_algorithms"
             try:
-                return jwt.decode(
-                    token, key.public, [algorithm], options=_JWT_DECODE_OPTIONS, leeway=self._leeway_s
-                )
+                bound = jwt.Key.load(key.public, algorithm)
+                return jwt.decode(token, bound, options=_JWT_DECODE_OPTIONS, leeway=self._leeway_s)
             except jwt.InvalidSignatureError:
                 continue
         return UNKNOWN_KEY_TEXT

@@ -26,6 +26,7 @@ class Signer:
     def __init__(self, key_id: str = "k1") -> None:
         self.key_id = key_id
         self.key = rsa.generate_private_key(65537, 2048)
+        self.signing_key = jwt.Key.load(self.key, "RS256")
 
     @property
     def member(self) -> dict[str, Any]:
@@ -48,4 +49,4 @@ class Signer:
         all_claims = {"aud": AUDIENCE, "exp": int(time.time()) + HOUR_S, "sub": "anna", "scope": list(scopes)}
         all_claims |= claims
         present = {name: value for name, value in all_claims.items() if value is not None}
-        return jwt.encode(present, self.key, "RS256", headers={"kid": self.key_id, **(headers or {})})
+        return jwt.encode(present, self.signing_key, headers={"kid": self.key_id, **(headers or {})})

@@ -163,7 +163,7 @@ def test_token_is_refused(what: str) -> None:
 
 
 def test_deeply_nested_claims_are_refused_though_they_are_signed() -> None:
-    token = jwt.PyJWS().encode(NESTED, SIGNER.key, "RS256")
+    token = jwt.PyJWS().encode(NESTED, SIGNER.signing_key)
     assert check(token) == "its token is malformed"
 
 
@@ -203,8 +203,7 @@ def test_reason_is_reported_while_there_are_no_keys() -> None:
 )
 def test_other_kinds_of_keys_are_known(key: Any, algorithm: str) -> None:
     """From a file in PEM, where keys have no names."""
-    token = jwt.encode(
-        {"aud": AUDIENCE, "exp": int(time.time()) + 600, "sub": "u"}, key, algorithm, headers={"kid": "any"}
-    )
+    claims = {"aud": AUDIENCE, "exp": int(time.time()) + 600, "sub": "u"}
+    token = jwt.encode(claims, jwt.Key.load(key, algorithm), headers={"kid": "any"})
     answer = check_all([token], Source(public_pem(SIGNER.key) + public_pem(key)))[0]
     assert isinstance(answer, Identity)

@@ -172,7 +172,7 @@ def test_token_that_the_node_refuses_is_explained_and_not_passed_on() -> None:
 def test_nobody_signs_in_with_another_issuer_where_clients_may_have_any(
     form: dict[str, str], issuer: object
 ) -> None:
-    token = jwt.api_jws.encode(json.dumps({"iss": issuer}).encode(), SIGNER.key, "RS256")
+    token = jwt.api_jws.encode(json.dumps({"iss": issuer}).encode(), SIGNER.signing_key)
     site = Site({"oauth_issuer": ISSUER, "oauth_token_issuers": "*"}, body=TOKENS | {"access_token": token})
     answer = site.ask("/sso/token", form)
     assert answer.status == 400
