@@ -18,10 +18,6 @@ class TextError(ValueError):
     """The file cannot be read or used. The text is one line that names the file and the cause."""
 
 
-class EncodingError(TextError):
-    """The bytes are no text in UTF-8."""
-
-
 def read_text(path: Path) -> str:
     """Read a file; see `decode`. Raises TextError, which names the file."""
     return decode(read_bytes(path), str(path))
@@ -44,14 +40,14 @@ def read_bytes(path: Path) -> bytes:
 
 
 def decode(raw: bytes, name: str) -> str:
-    """The text, with a line feed for each line break. Raises EncodingError, whose subject is `name`."""
+    """The text, with a line feed for each line break. Raises TextError, whose subject is `name`."""
     try:
         text = io.TextIOWrapper(io.BytesIO(raw), encoding="utf-8-sig").read()
     except UnicodeDecodeError as error:
-        raise EncodingError(describe_undecodable(error, name)) from None
+        raise TextError(describe_undecodable(error, name)) from None
     if stray := _STRAY_CHARACTER.search(text):
         line = text.count("\n", 0, stray.start()) + 1
-        raise EncodingError(f"{name} {_CAUSE_BY_CHARACTER[stray[0]].format(line)}")
+        raise TextError(f"{name} {_CAUSE_BY_CHARACTER[stray[0]].format(line)}")
     return text
 
 

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from node.config.settings import ConfigError
-from node.config.textfile import EncodingError, TextError, read_secret_file, read_text
+from node.config.textfile import TextError, read_secret_file, read_text
 from node.runtime.rabbitmq_compat import conf_keys
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, Include
 
@@ -80,7 +80,7 @@ class _ConfReader:
             if isinstance(line, Include):
                 yield from self._include(line, (*outer, file))
             elif named := _FILE_REFERENCE_PATTERN.fullmatch(line.value):
-                yield self._with_value_from_file(file.parent / named[1], line)
+                yield _with_value_from_file(file.parent / named[1], line)
             else:
                 yield line
 
@@ -107,15 +107,13 @@ class _ConfReader:
                 raise ConfigError(f"{line.origin}: more than {INCLUDED_FILES_MAX} files are included")
             yield from self.read(file, outer)
 
-    def _with_value_from_file(self, file: Path, entry: ConfEntry) -> ConfEntry:
-        """For `$(<FILE)`. If the file is missing, the value stays: without its key, a password would be guest."""
-        try:
-            return entry._replace(value=read_secret_file(file))
-        except EncodingError as error:
-            raise ConfigError(f"{entry.origin}: {error}") from None
-        except TextError as error:
-            self._notes.append(f"{entry.origin} is taken as it is written: {error}")
-            return entry
+
+def _with_value_from_file(file: Path, entry: ConfEntry) -> ConfEntry:
+    """For `$(<FILE)`. There is no safe value without the file: a password would be guest, or the file's name."""
+    try:
+        return entry._replace(value=read_secret_file(file))
+    except TextError as error:
+        raise ConfigError(f"{entry.origin}: {error}") from None
 
 
 def _variables(environment: Mapping[str, str]) -> dict[str, str]:

@@ -75,7 +75,6 @@ def test_file_in_another_encoding_does_not_make_its_name_the_password(container:
         container.load("default_pass = $(<pass)")
 
 
-def test_missing_file_does_not_make_the_password_guest(container: Container) -> None:
-    config = container.load("default_pass = $(<gone)")
-    assert config.default_password == "$(<gone)"
-    assert "default_pass is taken as it is written: cannot read" in config.notes[0]
+def test_missing_file_leaves_no_password_that_can_be_guessed(container: Container) -> None:
+    with pytest.raises(ConfigError, match=r"default_pass: cannot read .*gone: No such file"):
+        container.load("default_pass = $(<gone)")
