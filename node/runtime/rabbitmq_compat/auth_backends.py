@@ -1,8 +1,8 @@
 """Translates RabbitMQ's chain of backends: `auth_backends.*`, `auth_cache.*`, `auth_http.*` and `auth_ldap.*`.
 
 Nobody gets more than RabbitMQ would give. So a backend with a key that Warren cannot follow is skipped, and if
-none is left, nobody logs in. Neither stops the start: releases up to 0.4.0 started with any of these keys.
-Only LDAP without a rule for permissions does, because its operator must choose one.
+none is left, nobody logs in. Neither stops the start. Only LDAP without a rule for permissions does, because its
+operator must choose one.
 """
 
 import re

@@ -56,7 +56,7 @@ class Keys:
         return self.remaining.pop(key) if entry is not None and entry.value == value else None
 
     def take_count(self, key: str) -> ConfEntry | None:
-        """Take an entry only if it is a whole number. Releases up to 0.4.0 started with any value."""
+        """Take an entry only if it is a whole number. Any other is logged as one without effect."""
         entry = self.remaining.get(key)
         return self.remaining.pop(key) if entry and re.fullmatch(r"[0-9]{1,20}", entry.value) else None
 

@@ -30,7 +30,7 @@ _IMAGE_ADDRESSES = {
     "cluster": "0.0.0.0:7672",
 }
 _BEST_EFFORT_PROTOCOLS = {"stomp": "STOMP", "stream": "the stream protocol"}
-"""Earlier releases ignored the plugins of these protocols and their keys, so a fault in those must not stop a node."""
+"""A fault in the keys of these protocols closes only their ports. Many set-ups enable their plugins without a use."""
 _BACKEND_PREFIXES = {"http": "auth_http_", "ldap": "ldap_"}
 
 _ADVICE_BY_PATTERN: Final = {
@@ -275,7 +275,7 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
 def warning_for(unused: ConfEntry) -> str | None:
     """Say what counts instead of the limits and guards in rabbitmq.conf that a node does not enforce.
 
-    Unlike those of `restrictions.py`, they do not stop the start, because release 1.0 has started with them.
+    Unlike those of `restrictions.py`, they decide nobody's access, so they do not stop the start.
 
     None: the entry is no limit or guard.
     """

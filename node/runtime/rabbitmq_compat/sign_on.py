@@ -1,6 +1,6 @@
 """Translates the logins of RabbitMQ's management plugin: `management.oauth_*` and `management.disable_basic_auth`.
 
-A fault in the keys of single sign-on leaves it off, and does not stop the node: release 1.1.0 started with any of them.
+A fault in the keys of single sign-on leaves it off, and does not stop the node.
 """
 
 import json

@@ -1,6 +1,6 @@
 """Translates the thresholds of RabbitMQ's alarms: `vm_memory_high_watermark` and `disk_free_limit`.
 
-A value that cannot be read is left without effect. Releases up to 0.4.0 started with it.
+A value that cannot be read is left without effect, and logged.
 """
 
 import re

@@ -320,7 +320,7 @@ def _mqtt_limits(keys: Keys) -> None:
 
 
 def _web_mqtt_origins(keys: Keys) -> None:
-    """Release 1.0 started with any value, so a wrong one is only left out."""
+    """A wrong origin is only left out, which admits no further page."""
     origins: list[str] = []
     for entry in keys.take(r"web_mqtt\.allow_origins\..+") if "rabbitmq_web_mqtt" in keys.plugins else ():
         try:
