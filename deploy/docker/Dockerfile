@@ -1,15 +1,19 @@
 # make image, or: make page && docker build -f deploy/docker/Dockerfile -t warren:dev .
 #
-# The base is Debian's. Where images cannot be pulled, deploy/docker/make-base.sh makes it from packages.
+# The base is Debian's, and Python is conda-forge's. Where images cannot be pulled, deploy/docker/make-base.sh makes the
+# two that are named here.
 # The layers are ordered by how often they change: after a change of Python code, only the last few are built again.
 ARG BASE=debian:bookworm-slim
+ARG MICROMAMBA=mambaorg/micromamba:2
+
+FROM ${MICROMAMBA} AS micromamba
 
 FROM ${BASE} AS runtime
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3 ca-certificates \
+    && apt-get install -y --no-install-recommends ca-certificates \
     && apt-get clean \
     && rm -rf /var/lib/apt/lists/* /var/cache/debconf/*-old /var/log/apt /var/log/dpkg.log \
-        /usr/share/doc/* /usr/share/man/* /usr/lib/python3*/pydoc_data \
+        /usr/share/doc/* /usr/share/man/* \
     && groupadd --system --gid 5672 warren \
     && useradd --system --uid 5672 --gid warren --home-dir /data --shell /usr/sbin/nologin warren \
     && groupadd --system --gid 999 rabbitmq \
@@ -18,21 +22,33 @@ RUN apt-get update \
     && install -d -o warren -g warren -m 1777 /data \
     && install -d -o rabbitmq -g rabbitmq -m 1777 /var/lib/rabbitmq /etc/rabbitmq /etc/rabbitmq/conf.d
 
-FROM runtime AS builder
+FROM runtime AS tools
 LABEL warren.stage=builder
 RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3-venv libpython3-dev gcc libc6-dev \
+    && apt-get install -y --no-install-recommends gcc libc6-dev \
     && rm -rf /var/lib/apt/lists/*
 # Extra CA certificates for the build stay in this stage.
 COPY deploy/docker/trust/ /usr/local/share/ca-certificates/
+COPY --from=micromamba /bin/micromamba /usr/local/bin/
+# For a mirror of conda-forge: --build-arg CONDA_CHANNEL=URL
+ARG CONDA_CHANNEL=conda-forge
+RUN update-ca-certificates \
+    && micromamba create --yes --quiet --root-prefix /var/cache/micromamba --prefix /opt/python --always-copy \
+        --ssl-verify /etc/ssl/certs/ca-certificates.crt --override-channels --channel "$CONDA_CHANNEL" python=3.15 'python_abi=*=*_cp315'
+
+FROM tools AS python
+COPY deploy/docker/trim-python.sh /
+RUN bash /trim-python.sh /opt/python
+
+FROM tools AS builder
 # For another package index: --build-arg PIP_INDEX_URL=...
 ARG PIP_INDEX_URL
 ENV PIP_CERT=/etc/ssl/certs/ca-certificates.crt PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 \
     PIP_DEFAULT_TIMEOUT=120 PIP_ROOT_USER_ACTION=ignore
 COPY requirements.lock /
-RUN update-ca-certificates \
-    && sed "/^# Developers' tools/,\$d" /requirements.lock > /requirements.txt \
-    && python3 -m venv /opt/warren \
+RUN sed "/^# Developers' tools/,\$d" /requirements.lock > /requirements.txt \
+    && /opt/python/bin/python3 -m venv /opt/warren \
+    && chmod go-w /opt/warren/bin/[Aa]ctivate* \
     && /opt/warren/bin/pip install --quiet --no-compile --only-binary=:all: --require-hashes -r /requirements.txt
 # The command `warren` and the compiled parts are made without the rest of the code. The installation is editable, so
 # it finds the code that the last stage puts beside them.
@@ -70,7 +86,8 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
     && find /opt/warren/lib -type f \( -name '*.pyi' -o -name '*.pyx' -o -name '*.px[di]' -o -name '*.[ch]' \) -delete \
     && /opt/warren/bin/python -m compileall -q -j 0 -x '/(botocore|dateutil|jmespath|urllib3)/' /opt/warren/lib
 COPY deploy/docker/make-data.c /
-RUN gcc -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
+# C17 is the newest standard that Debian's GCC 12 has in full.
+RUN gcc -std=c17 -O2 -Wall -Wextra -Werror -D_FORTIFY_SOURCE=2 -s -o /warren-make-data /make-data.c
 
 FROM runtime AS broker
 # With WARREN_IN_IMAGE a node listens on all interfaces, keeps its data in /data, and follows what was written for
@@ -88,6 +105,7 @@ LABEL warren.stage=broker \
     org.opencontainers.image.licenses=Apache-2.0
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["serve"]
+COPY --from=python /opt/python /opt/python
 COPY --from=builder /opt/warren /opt/warren
 COPY --from=builder /warren-make-data /usr/local/libexec/
 COPY deploy/docker/ask.sh /usr/local/libexec/warren-ask.sh
@@ -114,10 +132,10 @@ RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod 
     && python -P -c "import cryptography.x509, lmdb, node.net.websocket.transport, node.net.websocket.upgrade" \
     && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._digests, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 
-# The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Warren's Python is
-# not on its PATH, where it would hide the packages that such a file installs.
+# The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Its PATH ends with the
+# bare interpreter, so that scripts find a `python3`, and one that such a file installs comes first, with its packages.
 FROM broker AS root
-ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/var/lib/rabbitmq LANG=C.UTF-8 DROP_ROOT=1 \
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/python/bin HOME=/var/lib/rabbitmq LANG=C.UTF-8 DROP_ROOT=1 \
     RABBITMQ_HOME=/opt/rabbitmq RABBITMQ_DATA_DIR=/var/lib/rabbitmq RABBITMQ_MNESIA_BASE=/var/lib/rabbitmq/mnesia
 VOLUME /var/lib/rabbitmq
 CMD ["rabbitmq-server"]

@@ -1,16 +1,23 @@
 #!/bin/bash
-# Makes the image debian:bookworm-slim from Debian's packages, for machines that cannot pull images.
-# Needs root, debootstrap and a container engine. Does nothing where the image is there already.
+# Makes the two images that the Dockerfile starts from, for machines that cannot pull images: Debian's from its packages,
+# and a stand-in for micromamba's, which holds only this machine's micromamba, the one file that the build takes from it.
+# Needs root, debootstrap, micromamba and a container engine. An image that is there already is left as it is.
 #
-#   make-base.sh [NAME]        NAME: the image to make (default debian:bookworm-slim)
+#   make-base.sh [NAME]        NAME: that of Debian's image (default debian:bookworm-slim)
 #   DEBIAN_MIRROR=URL          where packages come from (default: deb.debian.org)
 set -euo pipefail
 name=${1:-debian:bookworm-slim}
 mirror=${DEBIAN_MIRROR:-http://deb.debian.org/debian}
-if docker image inspect "$name" >/dev/null 2>&1; then
-  echo "$name is there"
-  exit 0
+micromamba_name=$(sed -n 's/^ARG MICROMAMBA=//p' "$(dirname "$0")/Dockerfile")
+
+is_there() { docker image inspect "$1" >/dev/null 2>&1 && echo "$1 is there"; }
+
+if ! is_there "$micromamba_name"; then
+  program=$(command -v micromamba) || { echo "make-base.sh needs micromamba on the PATH" >&2; exit 1; }
+  tar -C "${program%/*}" --dereference --transform 's,^,bin/,' -c micromamba | docker import - "$micromamba_name"
 fi
+
+is_there "$name" && exit 0
 command -v debootstrap >/dev/null || { echo "make-base.sh needs debootstrap: apt-get install debootstrap" >&2; exit 1; }
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT

@@ -89,7 +89,7 @@ def build(client: docker.DockerClient, tag: str, target: str | None = None, tree
             )
         except docker.errors.BuildError as error:
             log = "".join(line.get("stream", "") for line in error.build_log)[-4000:]
-            hint = "where no image can be pulled, deploy/docker/make-base.sh makes the base"
+            hint = "where no image can be pulled, deploy/docker/make-base.sh makes the bases"
             raise AssertionError(f"{log}\n{error.msg} ({hint})") from error
 
 

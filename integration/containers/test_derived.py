@@ -7,7 +7,7 @@ from pathlib import Path
 import docker
 import pytest
 
-from integration.containers.engine import new_name
+from integration.containers.engine import new_name, run_once
 from integration.containers.swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
 from integration.harness import wait_for
 from integration.helpers.failover_scenario import confirming, drain, send
@@ -44,6 +44,24 @@ def test_project_serves_its_user_and_not_as_root(
             assert is_enabled == (plugin in file.read_text())
     finally:
         broker.remove(force=True, v=True)
+        engine.images.remove(name)
+
+
+def test_python_that_a_project_installs_comes_before_that_of_the_image(
+    engine: docker.DockerClient, root_image: str, tmp_path: Path
+) -> None:
+    name = new_name()
+    (tmp_path / "Dockerfile").write_text(
+        f"FROM {root_image}\n"
+        "RUN python3 -c 'import json'\n"
+        "RUN apt-get update && apt-get install -y --no-install-recommends python3-six\n"
+    )
+    engine.images.build(path=str(tmp_path), tag=name, network_mode="host", rm=True, forcerm=True)
+    try:
+        found = run_once(engine, name, "python3", "-c", "import six, sys; print(sys.executable)")
+        assert found == (0, "/usr/bin/python3\n")
+        assert run_once(engine, name, "warren", "--version")[0] == 0
+    finally:
         engine.images.remove(name)
 
 

@@ -12,7 +12,7 @@ from integration.harness import wait_for
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
 
-SIZE_BYTES_MAX = 219_000_000
+SIZE_BYTES_MAX = 235_000_000
 
 
 @pytest.fixture
@@ -51,6 +51,30 @@ def test_it_trusts_the_public_cas(engine: docker.DockerClient, image: str) -> No
     """The keys of a public OAuth server are fetched over HTTPS."""
     count = "import ssl; print(len(ssl.create_default_context().get_ca_certs()))"
     assert int(ask(engine, image, "python3", "-c", count)) > 50
+
+
+def test_it_trusts_a_ca_that_is_added_to_the_system(engine: docker.DockerClient, root_image: str) -> None:
+    """Its Python has an OpenSSL of its own, which must not have its own CAs."""
+    script = """openssl req -x509 -newkey ed25519 -nodes -subj /CN=added -keyout /dev/null \
+            -out /usr/local/share/ca-certificates/added.crt 2>/dev/null
+        code="import ssl; print('added' in str(ssl.create_default_context().get_ca_certs()))"
+        ask() { /opt/warren/bin/python -c "$code"; }
+        ask; update-ca-certificates >/dev/null 2>&1; ask"""
+    assert ask(engine, root_image, "bash", "-c", script).split() == ["False", "True"]
+
+
+def test_its_python_has_what_the_commands_load_late(engine: docker.DockerClient, image: str) -> None:
+    """The build removes libraries, and the descriptions of terminals that `warren top` needs are Debian's."""
+    script = """import bz2, compression.zstd, ctypes, curses, lzma, pyexpat, sqlite3, _decimal, _hashlib, _uuid
+curses.setupterm("xterm-256color")
+print(curses.tigetnum("colors"))"""
+    assert ask(engine, image, "python3", "-c", script) == "256"
+
+
+def test_only_the_user_root_may_change_its_python(engine: docker.DockerClient, image: str) -> None:
+    """OpenShift runs a container in the group root."""
+    folders = "/opt/python", "/opt/warren/bin", "/opt/warren/lib"
+    assert ask(engine, image, "find", *folders, "!", "-type", "l", "-perm", "/go+w") == ""
 
 
 def test_setuid_helper_stays_in_the_volume(engine: docker.DockerClient, image: str) -> None:
