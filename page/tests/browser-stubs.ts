@@ -1,8 +1,4 @@
 /** Stubs for the browser globals that modules use at import time. */
-import { setFlagsFromString } from "node:v8";
-
-// Node 20 gives a reviver the source of a number only with this flag.
-if (!("rawJSON" in JSON)) setFlagsFromString("--harmony-json-parse-with-source");
 
 const kept = new Map<string, string>();
 const storage = {
