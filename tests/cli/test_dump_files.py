@@ -17,13 +17,12 @@ MESSAGES = [message_of({"payload": text}, queue="q") for text in ("Zoë\u2028", 
 ONE, TWO = '{"payload": "Zoë\u2028"}', '{"payload": "two"}'
 
 
-def read(file: Path, data: bytes | None = None) -> list[DumpedMessage]:
+def read(file: Path, data: bytes | None = None, message_bytes_max: int = 1000) -> list[DumpedMessage]:
     if data is not None:
         file.write_bytes(data)
     with file.open("rb") as stream:
-        return [
-            message for _, message in DumpReader(stream, "f", queue="q", message_bytes_max=1000).messages()
-        ]
+        reader = DumpReader(stream, "f", queue="q", message_bytes_max=message_bytes_max)
+        return [message for _, message in reader.messages()]
 
 
 def dump(name: object, *, may_replace: bool = False, unreadable: int = 0) -> None:
@@ -83,7 +82,6 @@ def test_file_is_read_as_people_save_it(tmp_path: Path, text: str, encoding: str
         ('{"payload": "Zoë"}'.encode("latin-1"), "line 1: it is not UTF-8"),
         (TWO.encode("utf-16"), "line 1: it is not UTF-8"),
         (TWO.encode("utf-16-le"), "line 1: it is not UTF-8"),
-        (b'{"payload":' + b"[" * 3000, "line 1: it nests too deep"),
         (b" " * 7000, "line 1: it is too long"),
         (b"\x1f\x8b\x08", "unpack it if it is compressed"),
     ],
@@ -91,3 +89,8 @@ def test_file_is_read_as_people_save_it(tmp_path: Path, text: str, encoding: str
 def test_bad_line_is_named_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:
     with pytest.raises(RequestError, match=re.escape(cause)):
         read(tmp_path / "file", data)
+
+
+def test_line_that_nests_deeper_than_the_stack_is_named(tmp_path: Path) -> None:
+    with pytest.raises(RequestError, match="line 1: it nests too deep"):
+        read(tmp_path / "file", b'{"payload":' + b"[" * 1_000_000, message_bytes_max=1 << 20)
