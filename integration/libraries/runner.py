@@ -31,7 +31,7 @@ STOMP_PY = "stomp.py==9.0.0"
 PROTON = "python-qpid-proton==0.40.0"
 DRAMATIQ = "dramatiq==2.2.1"
 TASKIQ = "taskiq-aio-pika==0.6.1"
-RASCAL = "rascal@21.0.1", "amqplib@2.4.4"
+RASCAL = "rascal@21.0.1", "amqplib@2.4.6"
 
 
 def build(target: Path, command: list[str], *sources: Path) -> None:
@@ -50,6 +50,12 @@ def install_package(requirement: str) -> Path:
     target = BUILT / requirement.replace("==", "-")
     build(target, [sys.executable, "-m", "pip", "install", "--quiet", f"--target={target}", requirement])
     return target
+
+
+def install_jars(pom: Path, jars: Path) -> None:
+    """The phase `validate` checks the versions of Java and Maven."""
+    goals = "validate", "dependency:copy-dependencies"
+    build(jars, ["mvn", "-q", "-f", str(pom), *goals, f"-DoutputDirectory={jars}"], pom)
 
 
 def _python(script: str, requirement: str) -> list[str]:
@@ -82,11 +88,9 @@ def _java(main: str, project: str = "java") -> list[str]:
     shared, pom = PROGRAMS / "java", PROGRAMS / project / "pom.xml"
     sources = {shared / "Program.java", *pom.parent.glob("*.java")}
     jars, classes = BUILT / f"{project}-jars", BUILT / f"{project}-classes"
-    build(
-        jars, ["mvn", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], pom
-    )
+    install_jars(pom, jars)
     javac = ["javac", *(f"-J{each}" for each in SHORT_LIVED_JVM), "-encoding", "UTF-8", "-proc:none"]
-    build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), *map(str, sources)], *sources)
+    build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), *map(str, sources)], pom, *sources)
     encodings = "-Dfile.encoding=UTF-8", "-Dstdout.encoding=UTF-8"
     return ["java", *SHORT_LIVED_JVM, *encodings, "-cp", f"{classes}:{shared}:{jars}/*", main]
 

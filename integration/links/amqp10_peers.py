@@ -11,7 +11,7 @@ import pika
 from bench.ports import PortBlock
 from bench.rabbitmq import Missing, RabbitMq
 from integration.harness import HOST
-from integration.libraries.runner import BUILT, SHORT_LIVED_JVM, build
+from integration.libraries.runner import BUILT, SHORT_LIVED_JVM, install_jars
 from node.net.tls.ca import CertificateAuthority
 
 SOURCES = Path(__file__).with_name("artemis")
@@ -72,12 +72,8 @@ class ArtemisPeer:
     def start(self) -> None:
         if not (shutil.which("mvn") and shutil.which("javac")):
             raise Missing("Artemis needs mvn and javac on PATH")
-        pom, jars = SOURCES / "pom.xml", BUILT / "artemis"
-        build(
-            jars,
-            ["mvn", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={jars}"],
-            pom,
-        )
+        jars = BUILT / "artemis"
+        install_jars(SOURCES / "pom.xml", jars)
         if not (store := self._folder / "keys.pem").exists():
             store.write_text("".join(file.read_text() for file in reversed(self.ca.make("peer", (HOST,)))))
         acceptors = (

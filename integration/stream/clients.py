@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from integration.libraries.runner import BUILT, SHORT_LIVED_JVM, Library, build, install_package
+from integration.libraries.runner import BUILT, SHORT_LIVED_JVM, Library, build, install_jars, install_package
 
 PROGRAMS = Path(__file__).with_name("programs")
-RSTREAM = "rstream==1.1.1"
+RSTREAM = "rstream==1.1.2"
 
 
 def _python() -> list[str]:
@@ -41,11 +41,9 @@ def _go() -> list[str]:
 def _java() -> list[str]:
     pom, source = PROGRAMS / "java" / "pom.xml", PROGRAMS / "java" / "StreamClient.java"
     jars, classes = BUILT / "stream-jars", BUILT / "stream-classes"
-    build(
-        jars, ["mvn", "-q", "-f", str(pom), "dependency:copy-dependencies", f"-DoutputDirectory={jars}"], pom
-    )
+    install_jars(pom, jars)
     javac = ["javac", *(f"-J{each}" for each in SHORT_LIVED_JVM), "-proc:none"]
-    build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), str(source)], source)
+    build(classes, [*javac, "-cp", f"{jars}/*", "-d", str(classes), str(source)], pom, source)
     return ["java", *SHORT_LIVED_JVM, "-cp", f"{classes}:{jars}/*", "StreamClient"]
 
 

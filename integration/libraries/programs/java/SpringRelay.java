@@ -9,8 +9,8 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.BiConsumer;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
-import org.springframework.boot.autoconfigure.web.servlet.*;
-import org.springframework.boot.autoconfigure.websocket.servlet.WebSocketServletAutoConfiguration;
+import org.springframework.boot.tomcat.autoconfigure.servlet.TomcatServletWebServerAutoConfiguration;
+import org.springframework.boot.webmvc.autoconfigure.DispatcherServletAutoConfiguration;
 import org.springframework.context.event.EventListener;
 import org.springframework.messaging.handler.annotation.MessageMapping;
 import org.springframework.messaging.simp.SimpMessagingTemplate;
@@ -36,7 +36,7 @@ public class SpringRelay extends Program {
   @Controller
   @EnableWebSocketMessageBroker
   @ImportAutoConfiguration({
-    ServletWebServerFactoryAutoConfiguration.class, DispatcherServletAutoConfiguration.class, WebSocketServletAutoConfiguration.class
+    TomcatServletWebServerAutoConfiguration.class, DispatcherServletAutoConfiguration.class
   })
   public static class Application implements WebSocketMessageBrokerConfigurer {
     public void registerStompEndpoints(StompEndpointRegistry registry) {
