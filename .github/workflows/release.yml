@@ -28,6 +28,13 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - name: Check that the tag is the version of the program
         id: names
         run: |
@@ -73,12 +80,19 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: files-source
           path: dist
       - uses: anchore/sbom-action/download-syft@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
-      - name: Build the wheels and the images, and carry messages through a kill -9 with each
+      - name: Build the wheel and the images, and carry messages through a kill -9 with each
         env:
           BUILD_ARGS: --provenance=false --label org.opencontainers.image.source=${{ github.server_url }}/${{ github.repository }}
         run: make page release ARGS="wheels images sbom"
@@ -120,7 +134,7 @@ jobs:
           docker load --input dist/warren-*-image*.tar.gz
           docker tag "warren:$TAG" "$IMAGE:$TAG-$ARCH"
           digest=$(docker push "$IMAGE:$TAG-$ARCH" | grep -oP 'digest: \Ksha256:\w+')
-          syft scan "registry:$IMAGE@$digest" --platform "linux/$ARCH" --select-catalogers -file \
+          syft scan "registry:$IMAGE@$digest" --platform "linux/$ARCH" --select-catalogers -file,+conda-meta-cataloger \
             --source-name "$IMAGE" --source-version "$digest" --output "cyclonedx-json=warren-$TAG-$ARCH.cdx.json"
           echo "digest=$digest" >>"$GITHUB_OUTPUT"
       - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
@@ -218,6 +232,9 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
+      - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
+        with:
+          python-version: "3.15"
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: files-*

@@ -1,4 +1,4 @@
-# Checks a pull request on both architectures, with the oldest and the newest Python that the wheels are built for.
+# Checks a pull request on both architectures.
 # The image, the containers and Kubernetes need root and a Debian, and are left to .ci/run.
 name: test
 
@@ -21,7 +21,6 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-        python: ["3.11", "3.14"]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
@@ -31,11 +30,15 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
+          package-manager-cache: false
       - uses: azure/setup-helm@9bc31f4ebc9c6b171d7bfbaa5d006ae7abdb4310 # v5.0.1
-      - run: make install PYTHON=python
+      - run: make install
       - run: make check
-        if: matrix.python == '3.11' && matrix.runner == 'ubuntu-24.04'
+        if: matrix.runner == 'ubuntu-24.04'
       # The tests of memory make cgroups. Without this right they would need a guest, which ARM does not have.
       - run: sudo chown "$USER" /sys/fs/cgroup /sys/fs/cgroup/cgroup.procs
       - run: make test

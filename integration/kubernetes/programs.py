@@ -1,7 +1,7 @@
 """The programs of Kubernetes: on the PATH, or installed from conda-forge into a cache.
 
-`python3 integration/kubernetes/programs.py` prints their directories, as a part of a PATH. It needs only the standard
-library, so that CI can run it before anything else is installed.
+`python3.15 integration/kubernetes/programs.py` prints their directories, as a part of a PATH. It needs only the
+standard library, so that CI can run it before anything else is installed.
 """
 
 import fcntl

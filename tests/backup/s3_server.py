@@ -1,6 +1,6 @@
 """A real S3 server on this machine: MinIO, from the PATH or from conda-forge.
 
-`python3 tests/backup/s3_server.py` installs it into a cache. That needs only the standard library.
+`python3.15 tests/backup/s3_server.py` installs it into a cache. That needs only the standard library.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "warren", "minio")
-ABSENT = "there is no S3 server: put minio on the PATH, or run python3 tests/backup/s3_server.py"
+ABSENT = "there is no S3 server: put minio on the PATH, or run python3.15 tests/backup/s3_server.py"
 BUCKET = "backups"
 READY_S_MAX = 60
 ISOLATION = {
