@@ -56,7 +56,7 @@ def flip_bodies(node: Node, bodies: Iterable[bytes], name: str = "data.mdb") -> 
     """One bit of each of these messages in a file of the store; how many were found there."""
     found = 0
     with (store_of(node) / name).open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
-        data = table[:]  # in Python 3.11.2, `mmap.find` can read past the end
+        data = table[:]  # a copy, so that a flipped bit hides no body that overlaps this one
         for body in bodies:
             at = data.find(body)
             found += at >= 0

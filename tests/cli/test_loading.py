@@ -40,7 +40,8 @@ def test_table_has_the_words_that_each_function_adds() -> None:
 @pytest.mark.parametrize("line", ["status --help", "rabbitmqctl help"])
 def test_command_loads_few_modules(line: str) -> None:
     modules = loaded_by(f"sys.argv[1:] = {line.split()}; from node.__main__ import main; sys.exit(main())")
-    unavoidable = loaded_by("import logging")  # which loads dataclasses in Python 3.14
+    # The colours of argparse's help need dataclasses.
+    unavoidable = loaded_by("import argparse; argparse.ArgumentParser().format_help()")
     assert (modules - unavoidable).isdisjoint({"pydantic", "asyncio", "dataclasses"})
     assert count_own(modules) <= COMMAND_MODULES_MAX
 

@@ -40,5 +40,4 @@ def _item(random: Random, depth: int) -> str:
     )
     if random.random() < 0.6:
         return item
-    # Python 3.11 has faults with possessive groups; an atomic group around a repetition is the same.
-    return item + random.choice(QUANTIFIERS) + random.choice(("", "", "?", "" if is_group else "+"))
+    return item + random.choice(QUANTIFIERS) + random.choice(("", "", "?", "+"))
