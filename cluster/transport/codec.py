@@ -319,7 +319,7 @@ def _write_append_reply(target: pb.Rpc, message: rpc.AppendReply) -> None:
     out = target.append_reply
     out.index, out.rejected = message.index, message.rejected
     out.hint_index, out.hint_term = message.hint_index, message.hint_term
-    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, True
+    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, message.takes_offers
 
 
 def _write_heartbeat(target: pb.Rpc, message: rpc.Heartbeat) -> None:
@@ -398,7 +398,7 @@ def _read_message(proto: pb.Rpc, source: int, target: int, next_payload: NextPay
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "append_reply": lambda m, s, t, term: rpc.AppendReply(
-        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering
+        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering, m.takes_offers
     ),
     "heartbeat": lambda m, s, t, term: rpc.Heartbeat(s, t, term, m.leader_commit, m.token),
     "heartbeat_reply": lambda m, s, t, term: rpc.HeartbeatReply(s, t, term, m.token),
