@@ -41,7 +41,7 @@ def test_table_has_the_words_that_each_function_adds() -> None:
 def test_command_loads_few_modules(line: str) -> None:
     modules = loaded_by(f"sys.argv[1:] = {line.split()}; from node.__main__ import main; sys.exit(main())")
     # The colours of argparse's help need dataclasses.
-    unavoidable = loaded_by("import argparse; argparse.ArgumentParser().format_help()")
+    unavoidable = loaded_by("import argparse; argparse.ArgumentParser().parse_args(['--help'])")
     assert (modules - unavoidable).isdisjoint({"pydantic", "asyncio", "dataclasses"})
     assert count_own(modules) <= COMMAND_MODULES_MAX
 
