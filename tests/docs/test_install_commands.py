@@ -16,11 +16,7 @@ CONSTRAINTS = f"warren-{__version__}-constraints.txt"
 @pytest.mark.parametrize("machine", ["x86_64", "aarch64"])
 def test_the_shell_finds_one_wheel_and_the_constraints(tmp_path: Path, machine: str) -> None:
     wheels = {
-        (
-            python,
-            each,
-        ): f"warren_broker-{__version__}-{python}-{python}-manylinux2014_{each}.manylinux_2_17_{each}.whl"
-        for python in ("cp311", "cp312")
+        each: f"warren_broker-{__version__}-cp315-cp315-manylinux2014_{each}.manylinux_2_17_{each}.whl"
         for each in ("x86_64", "aarch64")
     }
     for name in (*wheels.values(), CONSTRAINTS):
@@ -32,7 +28,7 @@ def test_the_shell_finds_one_wheel_and_the_constraints(tmp_path: Path, machine: 
     for arguments in commands:
         script = f"uname() {{ echo {machine}; }}; echo {arguments}"
         words = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, text=True).split()
-        assert [Path(word).name for word in words] == ["-c", CONSTRAINTS, wheels["cp311", machine]]
+        assert [Path(word).name for word in words] == ["-c", CONSTRAINTS, wheels[machine]]
 
 
 def test_the_constraints_are_the_versions_of_the_lock() -> None:
