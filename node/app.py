@@ -100,6 +100,7 @@ from node.system.file_descriptors import clients_max
 from node.system.memory import usage
 from node.system.memory_alarm import is_out_of_memory
 from node.system.restart import forbid_restart, restart
+lazy from node.runtime.otlp.exporter import start_export  # most nodes never need it
 
 logger = logging.getLogger(__name__)
 
@@ -561,8 +562,6 @@ class Node:
             os.environ.get(f"OTEL_EXPORTER_OTLP_{each}", "").strip()
             for each in ("ENDPOINT", "TRACES_ENDPOINT")
         ):
-            from node.runtime.otlp.exporter import start_export  # noqa: PLC0415 - most nodes never need it
-
             tracer = self._core.frontend.context.tracer
             if (
                 exporter := start_export(os.environ, tracer, self._status.spans, self._config.name)

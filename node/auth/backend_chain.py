@@ -13,6 +13,8 @@ from node.config.auth_backends import BackendPair
 from node.config.settings import Config
 from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import BAD_CREDENTIALS
+lazy from node.auth.remote.http_service import HttpService  # few nodes need it
+lazy from node.auth.remote.ldap_directory import LdapDirectory  # few nodes need its library
 
 
 class LocalBackends(NamedTuple):
@@ -93,12 +95,8 @@ def make_chain(config: Config) -> BackendChain | None:
         return None
     backends: dict[str, Backend] = {}
     if any("http" in step for step in config.auth_backends):
-        from node.auth.remote.http_service import HttpService  # noqa: PLC0415 - few nodes need it
-
         backends["http"] = HttpService(config)
     if any("ldap" in step for step in config.auth_backends):
-        from node.auth.remote.ldap_directory import LdapDirectory  # noqa: PLC0415 - few nodes need its library
-
         backends["ldap"] = LdapDirectory(config)
     servers = {
         name: RemoteServer(

@@ -25,6 +25,7 @@ from node.cli.output import format_count, print_line, print_note, show_json, sho
 from node.cli.progress_line import ProgressLine
 from node.fatal_errors import ConfigError
 from node.units import format_size
+lazy from node.backup.verify import verify, verify_files  # taking a backup needs no broker
 
 COLUMNS = {
     "ID": "id",
@@ -120,8 +121,6 @@ def _listed_flaw(catalog: Catalog, manifest: Manifest) -> str | None:
 
 
 def _verify(options: argparse.Namespace) -> None:
-    from node.backup.verify import verify, verify_files  # noqa: PLC0415  # taking a backup needs no broker
-
     identities = read_identities(options.identity)
     catalog = Catalog(open_target_with_notes(options.target))
     chosen = catalog.choose(options.backup or LATEST)

@@ -9,6 +9,7 @@ from node.cli.arguments import Commands
 from node.cli.command_words import WordGuard
 from node.fatal_errors import ConfigError, StartupError
 from node.storage import fsync
+lazy from node.net.tls.ca import CertificateAuthority  # cryptography may be missing
 
 CA_SYMLINK_NAME = "ca.pem"
 
@@ -39,8 +40,6 @@ def add_certs(commands: Commands) -> None:
 def _certs(options: argparse.Namespace) -> int:
     if find_spec("cryptography") is None:
         raise StartupError("certs needs the package cryptography: pip install cryptography")
-    from node.net.tls.ca import CertificateAuthority  # noqa: PLC0415 - needs that package
-
     try:
         ca = CertificateAuthority(options.directory)
         if f"{options.name}.pem" == CA_SYMLINK_NAME and (options.directory / CA_SYMLINK_NAME).is_symlink():

@@ -15,6 +15,8 @@ from node.cli.http_client import Target
 from node.cli.output import print_note
 from node.config.textfile import TextError, read_secret_file, read_text
 from node.fatal_errors import ConfigError
+lazy from node.auth.client_tls import load_client_tls
+lazy from node.storage import fsync  # most commands only read
 
 URL_VARIABLE = "WARREN_URL"
 CONTEXT_VARIABLE = "WARREN_CONTEXT"
@@ -55,9 +57,6 @@ class Context(NamedTuple):
     def _load_tls(self, spell: Callable[[str], str]) -> ssl.SSLContext | None:
         if not (self.ca_file or self.certificate_file):
             return None
-        # Imported here: most commands need no such file.
-        from node.auth.client_tls import load_client_tls  # noqa: PLC0415
-
         files = (self.ca_file, self.certificate_file, self.key_file)
         ca, certificate, key = [Path(file) if file else None for file in files]
         return load_client_tls(spell, ca=ca, certificate=certificate, key=key)
@@ -166,8 +165,6 @@ def write_current_name(name: str | None) -> None:
 
 
 def _write(file: Path, text: str) -> None:
-    from node.storage import fsync  # noqa: PLC0415 - most commands only read
-
     fsync.make_directory(file.parent, mode=0o700)
     draft = file.with_name(f".{file.name}.{os.getpid()}")
     fsync.write(file, f"{text}\n".encode(), mode=0o600, temporary=draft)

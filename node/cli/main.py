@@ -9,6 +9,8 @@ import sys
 from collections.abc import Sequence
 from itertools import chain
 
+lazy from argcomplete import autocomplete
+
 import node
 from node.backup.errors import BackupError
 from node.cli.arguments import add_context_option
@@ -25,9 +27,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = sys.argv[1:] if arguments is None else arguments
     parser = _parser(words)
     if "_ARGCOMPLETE" in os.environ:
-        # Imported here: only a shell that completes a line needs it.
-        from argcomplete import autocomplete
-
         autocomplete(
             parser, print_suppressed=True
         )  # ends the process; most settings have no line in the help

@@ -6,6 +6,8 @@ from functools import partial
 
 from node import units
 from node.cli.output import print_note
+lazy from node.broker.metadata.accounts.limits import spell_limit
+lazy from node.broker.quantities import spell_argument
 
 
 def duration_ms(text: str) -> int:
@@ -41,10 +43,6 @@ def _read(parse: Callable[[str], int], text: str, *, minimum: int) -> int:
 
 def print_meanings(arguments: Mapping[str, object]) -> None:
     """Say in words what the durations, sizes and rates among these queue arguments or limits mean."""
-    # Imported here: only a command that sets arguments needs their table.
-    from node.broker.metadata.accounts.limits import spell_limit  # noqa: PLC0415
-    from node.broker.quantities import spell_argument  # noqa: PLC0415
-
     for name, value in arguments.items():
         if words := spell_argument(name, value) or spell_limit(name, value):
             print_note(f"{name} is {words}")

@@ -8,6 +8,7 @@ from contextlib import closing
 from functools import partial
 from itertools import count as count_from
 from typing import Any
+lazy import sqlite3  # only these commands pay for it
 
 from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import add_name_completer
@@ -112,8 +113,6 @@ class Reading:
 
     def pages(self) -> Iterator[list[Item]]:
         """A page may be empty. The API may repeat a message, so the ids are remembered, mostly on the disk."""
-        import sqlite3  # noqa: PLC0415 - only these commands pay for it
-
         left = sys.maxsize if self._count is None else self._count
         cursor: str | None = ""
         has_repeats = False

@@ -12,6 +12,10 @@ from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.system.platforms import require_linux
+lazy from node.app import run  # `warren --help` and a supervisor need no gRPC, LMDB or broker
+lazy from node.cli.commands.backup import TARGET_HELP, add_restore_options
+lazy from node.cli.restore import run_restore
+lazy from node.cli.serve_check import run_check
 
 COMMON_SETTINGS = (
     "name", "cluster_name", "data", "amqp", "http", "cluster", "peers", "seeds", "cluster_secret_file", "log_level",
@@ -35,8 +39,6 @@ def add_serve(commands: Commands) -> None:
 
 
 def add_restore(commands: Commands) -> None:
-    from node.cli.commands.backup import TARGET_HELP, add_restore_options  # a node needs none of it
-
     parser = commands.add_parser("restore", help="begin a new cluster from a backup", allow_abbrev=False)
     parser.description = (
         "Verify a backup and load it into the empty data directory of a new cluster's first node. "
@@ -58,22 +60,15 @@ def _load_config(options: argparse.Namespace, scratch: Path | None = None) -> Co
 
 def _restore(options: argparse.Namespace) -> int:
     config = _load_config(options)
-    from node.cli.restore import run_restore  # as in `_serve`
-
     return run_restore(config, options.target, options.backup, options.identity)
 
 
 def _serve(options: argparse.Namespace) -> int:
     if options.check:
-        from node.cli.serve_check import run_check  # as below
-
         return run_check(lambda scratch: _load_config(options, scratch))
     orders = read_start_orders()
     config = _load_config(options) if orders is None else orders.config
     if orders is None and needs_supervisor(config):
         return supervise(config)
     gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
-    # Imported here, so that `warren --help` and a supervisor do not load gRPC, LMDB and the broker.
-    from node.app import run
-
     return run(config, lambda: _load_config(options), orders)

@@ -10,6 +10,8 @@ from node.cli.arguments import Commands, add_cluster_options
 from node.cli.contexts import Context
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
 from node.cli.waiting import send_and_wait
+lazy from node.cli.status_summary import summarize_status
+lazy from node.cli.status_tables import render
 
 TIMEOUT_S = 10.0
 
@@ -44,13 +46,8 @@ def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> in
 
 
 def _format(status: Json, *, is_summary: bool) -> str:
-    # Imported here: --json needs neither, and a script no summary.
     if is_summary:
-        from node.cli.status_summary import summarize_status  # noqa: PLC0415
-
         return summarize_status(status)
-    from node.cli.status_tables import render  # noqa: PLC0415
-
     return render(status)
 
 

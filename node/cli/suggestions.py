@@ -7,6 +7,10 @@ import difflib
 import re
 from collections.abc import Collection, Mapping, Sequence
 
+lazy from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS
+lazy from node.cli.rabbitmq_tools.ctl_commands import COMMANDS
+lazy from node.cli.rabbitmq_tools.ctl_lists import LISTS
+
 type CommandTree = Mapping[str, "CommandTree"]
 """Commands, each with its subcommands."""
 
@@ -67,8 +71,6 @@ def suggest_commands(words: Sequence[str], tree: CommandTree, *, is_root: bool) 
 
 def suggest_option(option: str, options: Collection[str]) -> str | None:
     """A short option is read as rabbitmqctl reads it."""
-    from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS  # noqa: PLC0415 - see the module's docstring
-
     name = SHORT_OPTIONS.get(option) or option.lstrip("-").lower().replace("_", "-")
     meant = closest(name, [each.removeprefix("--") for each in options if each.startswith("--")])
     return meant and f"--{meant}"
@@ -100,9 +102,6 @@ def _from_other_tools(name: str, tree: CommandTree) -> str | None:
 
 
 def _rabbitmqctl_commands() -> list[str]:
-    from node.cli.rabbitmq_tools.ctl_commands import COMMANDS  # noqa: PLC0415 - see the module's docstring
-    from node.cli.rabbitmq_tools.ctl_lists import LISTS  # noqa: PLC0415
-
     return [*COMMANDS, *LISTS]
 
 

@@ -21,6 +21,7 @@ from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import read_inputs
 from node.storage.data_directory import has_data, inspect_directory
 from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers
+lazy from node.auth.oauth.provider_client import ProviderError, client_tls_context  # few nodes need it
 
 logger = logging.getLogger(__name__)
 
@@ -57,8 +58,6 @@ def _check_peers(config: Config) -> None:
 def _warn_of_provider_ca(config: Config) -> None:
     """A node reads it only when it asks the provider."""
     if config.oauth_ca_file is not None:
-        from node.auth.oauth.provider_client import ProviderError, client_tls_context  # noqa: PLC0415 - few nodes need it
-
         try:
             client_tls_context(config.oauth_ca_file)
         except ProviderError as error:

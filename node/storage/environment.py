@@ -36,6 +36,7 @@ from node.storage.lmdb.meta_table import JournalProgress, MetaTable
 from node.storage.lmdb.structure import START_WORK_MAX, check_structure
 from node.storage.sparse_file import SparseFile
 from node.system import copy_on_write
+lazy from node.storage.migration import migrate  # a store needs it once at most
 
 FORMAT = 6
 """It has no checksum, so no later format may differ from it in only one bit. The next one is 8."""
@@ -280,8 +281,6 @@ class Environment:
             start = {b"boot": "0", b"groups": "0", b"journal": ""}
             self.meta.put({b"format": str(FORMAT), **owner, **start})
         elif stored_format == OLDER_FORMAT:
-            from node.storage.migration import migrate  # noqa: PLC0415 - a store needs it once at most
-
             migrate(self.path, self.lmdb, self.meta, str(FORMAT))
         elif stored_format != str(FORMAT):
             # No release before this format has counted its groups.

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from node.auth.remote import http_service
+from node.auth import backend_chain
 from node.auth.remote.backend import Account, Login, Unavailable
 from node.session.access.remote_grant import AccessQuestion
 from tests.contract.broker import Broker
@@ -46,7 +46,7 @@ class Server:
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Server:
     stand_in = Server()
-    monkeypatch.setattr(http_service, "HttpService", lambda _config: stand_in)
+    monkeypatch.setattr(backend_chain, "HttpService", lambda _config: stand_in)
     return stand_in
 
 

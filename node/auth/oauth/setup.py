@@ -1,20 +1,14 @@
 """Switches OAuth 2 on. Only then does a node load the rest of this package, and its libraries."""
 
-from typing import TYPE_CHECKING
-
 from node.config.settings import Config
-
-if TYPE_CHECKING:
-    from node.auth.oauth.sign_on import SignOn
-    from node.auth.oauth.tokens import TokenVerifier
+lazy from node.auth.oauth.sign_on import SignOn
+lazy from node.auth.oauth.tokens import TokenVerifier, configured_verifier
 
 
 def make_token_verifier(config: Config) -> TokenVerifier | None:
     """None: OAuth 2 is not configured. Raises ConfigError."""
     if not config.oauth_resource_server_id:
         return None
-    from node.auth.oauth.tokens import configured_verifier  # noqa: PLC0415
-
     return configured_verifier(config)
 
 
@@ -22,6 +16,4 @@ def make_sign_on(config: Config) -> SignOn | None:
     """None: single sign-on is not configured."""
     if not config.sso_client_id:
         return None
-    from node.auth.oauth.sign_on import SignOn  # noqa: PLC0415
-
     return SignOn(config)

@@ -7,6 +7,7 @@ from pathlib import Path
 from node.backup.targets.folder import Folder
 from node.backup.targets.target import Target
 from node.config.settings import ConfigError
+lazy from node.backup.targets.s3 import S3Prefix  # botocore is slow to import
 
 
 def open_target(address: str, note: Callable[[str], None] = lambda _: None) -> Target:
@@ -20,6 +21,4 @@ def open_target(address: str, note: Callable[[str], None] = lambda _: None) -> T
     parts = [part for part in (found[2] or "").split("/") if part] if found else []
     if not found or not address.isprintable() or {".", ".."} & set(parts):
         raise ConfigError(f"{address!r} is neither a folder nor s3://bucket/prefix")
-    from node.backup.targets.s3 import S3Prefix  # noqa: PLC0415  # botocore is slow to import
-
     return S3Prefix(bucket=found[1], prefix="/".join(parts), note=note)

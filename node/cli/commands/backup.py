@@ -6,6 +6,7 @@ from typing import Final
 
 from node.cli.arguments import Commands, add_command, add_json, count, format_example
 from node.cli.command_words import WordGuard
+lazy from node.cli.backups import ACTIONS  # it loads the broker and the S3 client
 
 TARGET_HELP = "a folder, or s3://bucket/prefix"
 _ADVICE: Final = {
@@ -110,8 +111,5 @@ def _default_to_create(words: Sequence[str], subcommands: Sequence[str]) -> Sequ
 
 
 def _run(options: argparse.Namespace) -> int:
-    # Imported here, so that other commands do not load the broker and the S3 client.
-    from node.cli.backups import ACTIONS
-
     ACTIONS[options.action](options)
     return 0

@@ -2,6 +2,8 @@
 
 import argparse
 
+lazy import argcomplete
+
 from node.cli.arguments import Commands
 
 SHELLS = ("bash", "zsh", "fish", "powershell")
@@ -21,8 +23,5 @@ def add_completion(commands: Commands) -> None:
 
 
 def _print_shell_code(options: argparse.Namespace) -> int:
-    # Imported here: nothing else needs it, except completion itself.
-    import argcomplete
-
     print(argcomplete.shellcode(["warren"], shell=options.shell))
     return 0

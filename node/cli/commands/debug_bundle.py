@@ -11,6 +11,7 @@ import zipfile
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+lazy import asyncio
 
 import node
 from node.cli.api_client import ApiClient
@@ -21,6 +22,8 @@ from node.cli.output import format_count, print_line, print_note, printable
 from node.cli.progress_line import ProgressLine
 from node.fatal_errors import ConfigError
 from node.storage import fsync
+lazy from node.cli.status import fetch
+lazy from node.management.bundle.words import filter_for
 
 FILE_BYTES_MAX = 16 << 20
 BUNDLE_BYTES_MAX = 128 << 20
@@ -121,12 +124,6 @@ def _gather_parts(api: ApiClient, bundle: _Bundle, names: list[str]) -> None:
 
 def _gather_status(api: ApiClient, bundle: _Bundle, refusal: Unavailable) -> None:
     """Of a standby, or of a node that waits for its cluster. It has no API, but its status says why."""
-    # Imported here: they load much of a node.
-    import asyncio  # noqa: PLC0415
-
-    from node.cli.status import fetch  # noqa: PLC0415
-    from node.management.bundle.words import filter_for  # noqa: PLC0415
-
     advice = "give the URL of any node that serves, which gathers from all others"
     try:
         status: Any = fetch(api.target, "/status?queues=0", timeout_s=STATUS_TIMEOUT_S)

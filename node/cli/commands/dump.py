@@ -19,6 +19,7 @@ from node.cli.progress_line import ProgressLine
 from node.cli.selection import Reading, add_filters, filters_of
 from node.fatal_errors import ConfigError
 from node.message.dumped import DumpedMessage, pack_message, unpack_messages
+lazy from node.cli.dumps.from_backup import dump_from_backup  # it loads the broker and the S3 client
 
 
 def add_dump(commands: Commands) -> None:
@@ -57,9 +58,6 @@ class _FromBackup(argparse._StoreAction):
 def _dump_from_backup(options: argparse.Namespace) -> int:
     if options.url is not None:
         raise ConfigError("--url and --from-backup both say where to read: leave one out")
-    # Imported here, so that a dump of a running cluster does not load the broker and the S3 client.
-    from node.cli.dumps.from_backup import dump_from_backup  # noqa: PLC0415
-
     query = _query_of(options)
     dump_from_backup(options, query, adds_delayed=_adds_delayed(query))
     return 0

@@ -26,6 +26,7 @@ from node.cli.progress_line import ProgressLine
 from node.cli.quantities import print_meanings
 from node.cli.times import format_local_time, format_span
 from node.fatal_errors import ConfigError
+lazy from node.cli.queue_summary import summarize_queue  # it loads the table of the queue arguments
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -195,9 +196,6 @@ def _show(api: ApiClient, options: argparse.Namespace) -> None:
         (show_json if options.json else show_item)(queue)
         print_warnings(describe_ignored_arguments(queue))
         return
-    # Imported here: it loads the table of the queue arguments.
-    from node.cli.queue_summary import summarize_queue  # noqa: PLC0415
-
     print(summarize_queue(queue), flush=True)
 
 

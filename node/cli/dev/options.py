@@ -10,6 +10,9 @@ from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, default_site,
 from node.config.model import PROCESSES_MAX
 from node.fatal_errors import ConfigError
 from node.system.platforms import require_linux
+lazy from node.cli.dev.command import add_node, restart_node, run_dev  # only Linux has all that it imports
+lazy from node.cli.dev.directory import Ports
+lazy from node.cli.restore import restore_for_dev
 
 
 def add_dev(commands: Commands) -> None:
@@ -91,15 +94,9 @@ def _dev(options: argparse.Namespace) -> int:
         raise ConfigError("--processes: all nodes have the same number, which is set when the cluster starts")
     _apply_site_defaults(options)
     if options.restore is not None:
-        from node.cli.restore import restore_for_dev
-
         restore_for_dev(options.data, options.restore, options.backup, options.identity)
     elif options.backup is not None or options.identity:
         raise ConfigError(f"{'--identity' if options.identity else '--backup'}: needs --restore")
-    # Imported here, because other systems lack what makes certificates.
-    from node.cli.dev.command import add_node, restart_node, run_dev
-    from node.cli.dev.directory import Ports
-
     if options.add:
         if options.nodes is not None:
             raise ConfigError("--add: starts one node, so leave out --nodes")

@@ -14,6 +14,7 @@ from node.limits import DELIVER_AT_MS_MAX
 from node.message.content_header import ORIGINAL
 from node.message.dumped import DumpedMessage
 from node.message.records import joined_record, parts_of
+lazy from node.cli.dumps.originals import with_edited_original  # few files need the codec of AMQP 1.0
 
 CACHED_HEADS_MAX: Final = 256
 
@@ -98,9 +99,6 @@ def message_of(line: Any, *, queue: str) -> DumpedMessage:
     address = _encode_name(line, "exchange", "") + _encode_name(line, "routing_key", queue)
     properties, body = encode_properties(line), _read_payload(line)
     if ORIGINAL in properties and line.get("checksum") != _checksum_of(properties, body):
-        # Imported here: few files need the codec of AMQP 1.0.
-        from node.cli.dumps.originals import with_edited_original  # noqa: PLC0415
-
         properties = with_edited_original(properties, body)
     is_dead_letter = line.get("dead_letter")
     if is_dead_letter is not None and not isinstance(is_dead_letter, bool):

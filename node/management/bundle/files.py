@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
+lazy from importlib.metadata import distributions  # a node seldom needs it
 
 from cluster.types import Query
 from node import __version__
@@ -51,8 +52,6 @@ async def answer_internals(managed: ManagedNode, _query: Internals) -> AsyncIter
 
 
 def _versions() -> dict[str, str]:
-    from importlib.metadata import distributions  # noqa: PLC0415 - a node seldom needs it
-
     system = f"{platform.system()} {platform.release()} {platform.machine()}"
     libraries = {name: each.version for name in LIBRARIES for each in distributions(name=name)}
     return {"warren": __version__, "python": platform.python_version(), "system": system, **libraries}

@@ -8,7 +8,7 @@ import socket
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from aiohttp import web
 
@@ -33,9 +33,8 @@ from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
 from node.system.file_descriptors import DescriptorShares, budget
-
-if TYPE_CHECKING:
-    from node.auth.oauth.sign_on import SignOn
+lazy from node.auth.oauth.sign_on import SignOn
+lazy from node.management.http.sign_on import SignOnHandlers  # it loads the libraries of OAuth 2
 
 PROBE_PATHS: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
 STATUS_QUEUES_DEFAULT: Final = 1000
@@ -317,8 +316,6 @@ def build(
     failed_logins = FailedLoginLog()
     page, sign_on_handlers = Page(), None
     if sign_on is not None:
-        from node.management.http.sign_on import SignOnHandlers  # noqa: PLC0415 - it loads the libraries of OAuth 2
-
         page = Page(logins="sso password" if sign_on.has_password_form else "sso")
         sign_on_handlers = SignOnHandlers(sign_on, source, failed_logins)
     public_paths = PROBE_PATHS | page.paths | (sign_on_handlers.paths if sign_on_handlers else set())

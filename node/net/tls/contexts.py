@@ -8,7 +8,6 @@ import logging
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from cluster.transport.certificate import PeerCertificate
 from node.config.settings import Config
@@ -16,9 +15,8 @@ from node.net.layer import ProtocolFactory
 from node.net.tls.certificates import CertificateFiles
 from node.net.tls.handshakes import HandshakePool
 from node.net.tls.transport import TlsTransport
-
-if TYPE_CHECKING:
-    from node.net.tls.watched_files import ClientFiles, PeerFiles, WatchedFiles
+lazy from node.net.tls import watched_files
+lazy from node.net.tls.watched_files import ClientFiles, PeerFiles, WatchedFiles
 
 logger = logging.getLogger(__name__)
 
@@ -50,8 +48,6 @@ class TlsContexts:
             config.cluster_ca_file,
         )
         if certificate is not None and key is not None and ca is not None:
-            from node.net.tls import watched_files  # noqa: PLC0415 - see the module's docstring
-
             self._peer_files = watched_files.PeerFiles(CertificateFiles(certificate, key, ca))
             self.peer_certificate = self._peer_files.certificate
             # Alarms begin when the node has found its cluster, which it may never do with this certificate.
@@ -62,8 +58,6 @@ class TlsContexts:
         """Follow the settings `tls_*`. If it raises CertificateError, nothing has changed."""
         certificate, key = config.tls_certificate_file, config.tls_key_file
         if certificate is not None and key is not None:
-            from node.net.tls import watched_files  # noqa: PLC0415 - see the module's docstring
-
             self._client_files = watched_files.ClientFiles(
                 CertificateFiles(certificate, key, config.tls_ca_file), config
             )

@@ -3,11 +3,11 @@
 A node serves no protocol that is missing here, and each one here must pass the contract suite (tests/contract/).
 
 The command line and the supervisor need only the ports, and must load without a node's compiled dependencies. So each
-factory imports its protocol itself.
+module imports its protocol lazily.
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.config.addresses import Address
 from node.config.settings import Config
@@ -17,11 +17,10 @@ from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 from node.runtime.protocols.mqtt import MQTT
 from node.runtime.protocols.stomp import STOMP
 from node.runtime.protocols.stream import STREAM
-
-if TYPE_CHECKING:
-    from node.core import NodeCore
-    from node.session.clients.client import SessionFactory
-    from node.session.control_loop import Service
+lazy from node.core import NodeCore
+lazy from node.session.clients.client import SessionFactory
+lazy from node.session.clients.shared_port import SharedPort
+lazy from node.session.control_loop import Service
 
 PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP, "stream": STREAM}
 """By the name of its package in node/protocols/."""
@@ -36,8 +35,6 @@ def protocol_of(port: ClientPort) -> ClientProtocol:
 
 
 def session_factory_of(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
-    from node.session.clients.shared_port import SharedPort  # noqa: PLC0415
-
     own = protocol_of(port).sessions(config, core, port)
     others = {
         header: protocol.sessions(config, core, port)

@@ -2,27 +2,22 @@
 
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node import __version__
 from node.config.settings import Config
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-
-if TYPE_CHECKING:
-    from node.protocols.amqp091.connection.handshake import AmqpOptions
-    from node.session.clients.client import SessionFactory
+lazy from node.protocols.amqp091.connection.handshake import AmqpOptions
+lazy from node.protocols.amqp091.session.session import AmqpSession
+lazy from node.session.clients.client import SessionFactory
 
 
 def amqp_session_factory(config: Config, *, is_internal: bool = False) -> SessionFactory:
-    from node.protocols.amqp091.session.session import AmqpSession  # noqa: PLC0415
-
     return partial(AmqpSession, options=amqp_options(config, is_internal=is_internal))
 
 
 def amqp_options(config: Config, *, is_internal: bool = False) -> AmqpOptions:
     """`is_internal`: for the local ends of links. They log in by password, and need no default prefetch."""
-    from node.protocols.amqp091.connection.handshake import AmqpOptions  # noqa: PLC0415
-
     prefetch = 0 if is_internal else config.default_prefetch
     return AmqpOptions(
         information=f"Warren {__version__}",

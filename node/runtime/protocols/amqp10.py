@@ -2,15 +2,15 @@
 
 import sys
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node import __version__
 from node.config.settings import Config
 from node.runtime.protocols.amqp091 import AMQP
 from node.runtime.protocols.client_protocol import ClientProtocol, SharedPorts
-
-if TYPE_CHECKING:
-    from node.session.clients.client import SessionFactory
+lazy from node.protocols.amqp10.connection.handshake import Amqp10Options
+lazy from node.protocols.amqp10.session.session import Amqp10Session
+lazy from node.session.clients.client import SessionFactory
 
 EMULATED_VERSION: Final = "4.4.0"
 """RabbitMQ's clients refuse other products and versions below 4, and check the version for each feature.
@@ -20,9 +20,6 @@ They need 4.2 for direct replies, 4.3 for retries and the active receiver, and 4
 
 
 def amqp10_session_factory(config: Config, node_name: str) -> SessionFactory:
-    from node.protocols.amqp10.connection.handshake import Amqp10Options  # noqa: PLC0415
-    from node.protocols.amqp10.session.session import Amqp10Session  # noqa: PLC0415
-
     options = Amqp10Options(
         container_id=node_name,
         properties={

@@ -1,24 +1,22 @@
 """MQTT on a node: its ports, its options from the settings, and its services."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node.config.settings import Config
 from node.net.websocket.endpoint import Endpoint
 from node.protocols.mqtt.options import MqttOptions
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-
-if TYPE_CHECKING:
-    from node.core import NodeCore
-    from node.session.clients.client import SessionFactory
-    from node.session.control_loop import Service
+lazy from node.control.mqtt.eviction import SessionEviction
+lazy from node.control.mqtt.leader import MqttLeader, will_jobs
+lazy from node.core import NodeCore
+lazy from node.protocols.mqtt.session.service import MqttService
+lazy from node.protocols.mqtt.session.session import MqttSession
+lazy from node.session.clients.client import SessionFactory
+lazy from node.session.control_loop import Service
 
 
 def mqtt_services(options: MqttOptions, core: NodeCore) -> list[Service]:
-    from node.control.mqtt.eviction import SessionEviction  # noqa: PLC0415
-    from node.control.mqtt.leader import MqttLeader, will_jobs  # noqa: PLC0415
-    from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
-
     service = MqttService(options, core.frontend)
     core.loops.leader_tasks.add(will_jobs(service))
     eviction = SessionEviction(
@@ -28,15 +26,10 @@ def mqtt_services(options: MqttOptions, core: NodeCore) -> list[Service]:
 
 
 def _sessions(_config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
-    from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
-    from node.protocols.mqtt.session.session import MqttSession  # noqa: PLC0415
-
     return partial(MqttSession, service=core.service(MqttService), is_websocket=port.websocket is not None)
 
 
 def _reconfigure(config: Config, core: NodeCore) -> None:
-    from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
-
     core.service(MqttService).options = _options(config)
 
 

@@ -1,25 +1,22 @@
 """STOMP on a node: its ports, and its options from the settings."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node import RABBITMQ_VERSION, __version__
 from node.config.settings import Config
 from node.net.websocket.endpoint import Endpoint
 from node.protocols.stomp.options import StompOptions
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-
-if TYPE_CHECKING:
-    from node.core import NodeCore
-    from node.session.clients.client import SessionFactory
+lazy from node.core import NodeCore
+lazy from node.protocols.stomp.session.session import StompSession
+lazy from node.session.clients.client import SessionFactory
 
 SERVER_HEADER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
 """Libraries choose their dialect by it. stomp-php and stompjms ask only RabbitMQ for a durable subscription."""
 
 
 def _sessions(config: Config, _core: NodeCore, port: ClientPort) -> SessionFactory:
-    from node.protocols.stomp.session.session import StompSession  # noqa: PLC0415
-
     user = config.stomp_anonymous_user
     options = StompOptions(
         server=SERVER_HEADER,

@@ -3,22 +3,19 @@
 import sys
 from collections import Counter
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from node import RABBITMQ_VERSION, __version__
 from node.config.settings import Config
 from node.limits import STREAM_FRAME_BYTES_MAX
 from node.protocols.stream.options import StreamOptions
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-
-if TYPE_CHECKING:
-    from node.core import NodeCore
-    from node.session.clients.client import SessionFactory
+lazy from node.core import NodeCore
+lazy from node.protocols.stream.session.session import StreamSession
+lazy from node.session.clients.client import SessionFactory
 
 
 def _sessions(config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:
-    from node.protocols.stream.session.session import StreamSession  # noqa: PLC0415
-
     core.frontend.counters.protocols.setdefault(
         StreamSession.protocol_label, Counter()
     )  # its series begin at 0

@@ -22,6 +22,7 @@ from node.runtime.rabbitmq_compat.sign_on import SIGN_ON
 from node.runtime.rabbitmq_compat.sources import Sources
 from node.runtime.rabbitmq_compat.translation import translate
 from node.storage.data_directory import REMOTE_GUEST_MARKER, has_data
+lazy from node.auth.backend_chain import make_chain  # few nodes need it this early
 
 _IMAGE_ADDRESSES = {
     "amqp": "0.0.0.0:5672",
@@ -171,8 +172,6 @@ def _merged_config(
             file, {name: value for name, value in values.items() if name not in explicit} | dict(flags)
         )
         if "auth_backends" in translated:
-            from node.auth.backend_chain import make_chain  # noqa: PLC0415 - few nodes need it this early
-
             make_chain(config)  # it reads the backends' files, and connects to nothing
     except ConfigError as error:
         raise _error_with_rabbitmq_key(error, translated, explicit) from None
