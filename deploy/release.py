@@ -1,6 +1,6 @@
 """Build the files of a release in dist/: `make release`. CONTRIBUTING.md says where each is published.
 
-The compiled parts and the management UI are optional in an ordinary build. A release must have them, so each wheel is
+The compiled parts and the management UI are optional in an ordinary build. A release must have them, so the wheel is
 installed and checked. Each wheel and image must also pass kill_check.py, on the machine that has built it.
 """
 
@@ -22,7 +22,7 @@ from lock import CONSTRAINTS, environment
 from node import __version__
 
 ROOT = Path(__file__).resolve().parents[1]
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")
+PYTHON = "3.15"
 NAME = f"warren-{__version__}"
 IMAGES = {"warren:dev": f"warren:{__version__}", "warren:dev-root": f"warren:{__version__}-root"}
 UV = (sys.executable, "-m", "uv", "--quiet")
@@ -38,10 +38,9 @@ for module in sys.argv[1:]:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Args: to: the directory for the files; pythons: versions that get a wheel."""
+    """Args: to: the directory for the files."""
 
     to: Path
-    pythons: tuple[str, ...]
 
     @property
     def source_file(self) -> Path:
@@ -58,33 +57,21 @@ class Release:
         run(*UV, "build", "--sdist", "--no-build-isolation", "--python", sys.executable, "-o", self.to)
 
     def wheels(self) -> None:
-        """A manylinux wheel for each Python, from the source package. uv finds or downloads the interpreters."""
+        """The manylinux wheel for this architecture, from the source package."""
         project = tomllib.loads((ROOT / "pyproject.toml").read_text())
         compiled = [each["name"] for each in project["tool"]["setuptools"]["ext-modules"]]
         self.constraints()
-        for python in self.pythons:
-            print(f"   Python {python}", flush=True)
-            with tempfile.TemporaryDirectory() as scratch:
-                locked = "--build-constraints", ROOT / "requirements.lock"
-                run(*UV, "build", "--wheel", "--python", python, *locked, "-o", scratch, self.source_file)
-                repair = sys.executable, "-m", "auditwheel", "repair", "--strip", "--wheel-dir", self.to
-                run(*repair, *Path(scratch).glob("*.whl"))
-                (wheel,) = self.to.glob(f"*-cp{python.replace('.', '')}-*_{os.uname().machine}.whl")
-                tools = Path(scratch, "venv/bin")
-                run(*UV, "venv", "--no-project", "--python", python, tools.parent)
-                run(
-                    *UV,
-                    "pip",
-                    "install",
-                    "--no-build",
-                    "--python",
-                    tools / "python",
-                    "-c",
-                    CONSTRAINTS,
-                    wheel,
-                )
-                run(tools / "python", "-P", "-c", CHECK, *compiled)
-                run(*KILL_CHECK, tools / "warren")
+        with tempfile.TemporaryDirectory() as scratch:
+            locked = "--build-constraints", ROOT / "requirements.lock"
+            run(*UV, "build", "--wheel", "--python", PYTHON, *locked, "-o", scratch, self.source_file)
+            repair = sys.executable, "-m", "auditwheel", "repair", "--strip", "--wheel-dir", self.to
+            run(*repair, *Path(scratch).glob("*.whl"))
+            (wheel,) = self.to.glob(f"*-cp{PYTHON.replace('.', '')}-*_{os.uname().machine}.whl")
+            tools = Path(scratch, "venv/bin")
+            run(*UV, "venv", "--no-project", "--python", PYTHON, tools.parent)
+            run(*UV, "pip", "install", "--no-build", "--python", tools / "python", "-c", CONSTRAINTS, wheel)
+            run(tools / "python", "-P", "-c", CHECK, *compiled)
+            run(*KILL_CHECK, tools / "warren")
 
     def constraints(self) -> None:
         """The versions of the dependencies, which the manual gives to pip with the wheel."""
@@ -132,7 +119,8 @@ class Release:
     def _scan(self, source: str, stem: str, name: str, version: str) -> None:
         named = "--source-name", name, "--source-version", version
         output = f"cyclonedx-json={self.to / stem}.cdx.json"
-        run("syft", "scan", source, *named, "--select-catalogers", "-file", "--output", output)
+        catalogers = "-file,+conda-meta-cataloger"  # the image's Python and its OpenSSL are packages of conda
+        run("syft", "scan", source, *named, "--select-catalogers", catalogers, "--output", output)
 
     def checksums(self) -> None:
         """SHA256SUMS, for `sha256sum --check`."""
@@ -170,9 +158,6 @@ def main() -> None:
     """Build all parts into an emptied directory, or add the named ones to it."""
     parser = argparse.ArgumentParser(description="Build the files of a release.")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"of {', '.join(PARTS)} (all)")
-    parser.add_argument(
-        "--python", action="append", help=f"a version that gets a wheel ({', '.join(PYTHONS)})"
-    )
     parser.add_argument("--to", type=Path, default=ROOT / "dist", help="the directory for the files (dist)")
     options = parser.parse_args()
     if unknown := set(options.parts) - set(PARTS):
@@ -180,7 +165,7 @@ def main() -> None:
     parts = [name for name in PARTS if name in (options.parts or PARTS)]
     if missing := sorted({each for name in parts for each in PARTS[name][1] if not shutil.which(each)}):
         sys.exit(f"release: install {', '.join(missing)}, or name only the parts that need none of them")
-    release = Release(options.to.resolve(), tuple(options.python or PYTHONS))
+    release = Release(options.to.resolve())
     release.to.mkdir(parents=True, exist_ok=True)
     if not options.parts:
         for file in release.to.glob("warren*"):

@@ -158,9 +158,9 @@ def test_dev_prints_no_address_of_a_page_that_was_not_built(tmp_path: Path, has_
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source package and the wheel for this Python, as `make release` builds them."""
-    to, python = tmp_path_factory.mktemp("dist"), "{}.{}".format(*sys.version_info)
-    parts = ["source", "wheels", "checksums", "--python", python, "--to", to]
+    """The source package and the wheel, as `make release` builds them."""
+    to = tmp_path_factory.mktemp("dist")
+    parts = ["source", "wheels", "checksums", "--to", to]
     subprocess.run([sys.executable, ROOT / "deploy/release.py", *parts], check=True)
     subprocess.run(["sha256sum", "--check", "--strict", "SHA256SUMS"], cwd=to, check=True)
     return to
