@@ -18,8 +18,8 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 KEPT = [b"%d" % number for number in range(100)]
 UNIQUE_JOBS = 1_500_000
 LARGE_QUEUES = [f"large-{number:04}" for number in range(300)]
-RLIMIT_BYTES, CONTAINER_BYTES = 200 << 20, 160 << 20
-"""RLIMIT_DATA also counts what is mapped and never used."""
+RLIMIT_BYTES, CONTAINER_BYTES = 225 << 20, 180 << 20
+"""An empty node takes two thirds of each. RLIMIT_DATA also counts what is mapped and never used."""
 
 
 def _declare_large_queues(node: Node) -> None:
