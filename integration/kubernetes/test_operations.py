@@ -47,7 +47,7 @@ def test_rendering_twice_changes_no_secret(blank: Release) -> None:
     assert set(before) == {f"{FULL_NAME}-auth", f"{FULL_NAME}-cluster"}
 
 
-def test_rendering_keeps_the_secrets_of_the_last_release(blank: Release, tmp_path: Path) -> None:
+def test_rendering_keeps_the_secrets_that_the_chart_of_0_4_has_made(blank: Release, tmp_path: Path) -> None:
     archive = subprocess.check_output(["git", "-C", ROOT, "archive", RELEASE_0_4, "deploy"])
     subprocess.run(["tar", "--extract", "--directory", tmp_path], input=archive, check=True)
     render_and_apply(blank, "--set=replicaCount=0", chart=tmp_path / "deploy/helm/warren")

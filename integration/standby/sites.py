@@ -5,7 +5,7 @@ import json
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from integration.harness import HOST, Cluster, Node
+from integration.harness import HOST, PROGRAM, Cluster, Node
 from integration.links.proxy import Proxy
 from integration.mqtt.cluster import port
 from node.net.tls.ca import CertificateAuthority
@@ -56,13 +56,17 @@ class Site(Cluster):
 
 
 @contextlib.contextmanager
-def two_sites(directory: Path, *, with_way_back: bool) -> Iterator[tuple[Site, Site]]:
+def two_sites(
+    directory: Path, *, with_way_back: bool, program: tuple[str, ...] = PROGRAM
+) -> Iterator[tuple[Site, Site]]:
     """The first one serves, and the second one has a copy of it."""
     ca = CertificateAuthority(directory / "certs")
     with contextlib.ExitStack() as stack:
         east, west = [
             stack.enter_context(contextlib.closing(Site(directory, name, ca))) for name in ("east", "west")
         ]
+        for node in east.nodes + west.nodes:
+            node.program = program
         east.start()
         east.wait_ready()
         east.nodes[0].api("PUT", f"users/{USER}", {"password": PASSWORD, "tags": "standby"})

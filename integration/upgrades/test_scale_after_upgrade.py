@@ -25,7 +25,7 @@ def upgrade(cluster: Cluster, node: Node) -> list[Node]:
 
 
 def grow(cluster: Cluster) -> list[Node]:
-    cluster.add()
+    cluster.add(2)
     return []
 
 
