@@ -27,6 +27,8 @@ RELEASES = {
 NEWEST = list(RELEASES)[-1]
 PACKAGES = ("node", "cluster")
 COMMAND_S_MAX = 120
+_ADD_MEMFD = "os.memfd_create = lambda name: ctypes.CDLL(None).memfd_create(name.encode(), 1)"
+"""Releases 0.4 and 0.5 need it for TLS, and a Python that was built for an old glibc lacks it. 1 is MFD_CLOEXEC."""
 
 
 class NoHistory(Exception):
@@ -60,10 +62,8 @@ def check_out_or_skip(release: str, directory: Path, parts: Sequence[str] = PACK
 
 def program(sources: Path) -> tuple[str, ...]:
     """The arguments with which Python runs the command `warren` of these sources."""
-    return (
-        "-c",
-        f"import runpy, sys; sys.path.insert(0, {str(sources)!r}); runpy.run_module('node', run_name='__main__')",
-    )
+    run = f"sys.path.insert(0, {str(sources)!r}); runpy.run_module('node', run_name='__main__')"
+    return "-c", f"import ctypes, os, runpy, sys; {_ADD_MEMFD}; {run}"
 
 
 def succeed(program: tuple[str, ...], *arguments: object) -> str:
