@@ -48,7 +48,7 @@ class Operator:
 
     def __init__(self, run: Run, gauges: Gauges, close_connections: Callable[[], None]) -> None:
         self._run, self._gauges = run, gauges
-        self._unanswered = 0
+        self._unanswered: set[Task] = set()
         self._actions: dict[str, Callable[[], None]] = {
             "purge messages": self._purge,
             "remove --state delayed --all": self._remove_delayed,
@@ -94,9 +94,14 @@ class Operator:
             self._do(lambda: [self._delete_queue(each) for each in self._queues()])
 
     def _do(self, action: Callable[[], object]) -> None:
+        """A node that restarts answers nothing more. The callers look again at what is left to do."""
+        core, self._unanswered = self._core, set()
+        sim = self._run.world.nodes[core.node_id]
         with self._run.step_of_its_own():
             action()
-        self._run.until(lambda: not self._unanswered, "the operator's commands are answered")
+        self._run.until(
+            lambda: not self._unanswered or sim.process is not core, "the operator's commands are answered"
+        )
 
     # -- actions ---------------------------------------------------------------------------------------
 
@@ -186,13 +191,13 @@ class Operator:
         core = self._core
 
         def submit(task: Task) -> Script:
-            self._unanswered += 1
+            self._unanswered.add(task)
             try:
                 with suppress(NoReply):
                     core.submit(group, command(task.request(group, has_deadline=True)))
                     yield
             finally:
-                self._unanswered -= 1
+                self._unanswered.discard(task)
 
         requests_of(core).run(submit)
         self._run.world.wake(self._run.world.nodes[core.node_id])
