@@ -104,7 +104,7 @@ def _reports(cases: list[Case], processes: int, *, is_traced: bool) -> Iterator[
     if processes == 1:
         yield from map(run, cases)
         return
-    with multiprocessing.Pool(processes) as pool:
+    with multiprocessing.get_context("fork").Pool(processes) as pool:
         yield from pool.imap(run, cases)
 
 

@@ -302,7 +302,7 @@ def main() -> int:
     ]
     alive = 0
     print(f"{'mutant':<50} {'where':<8} {'seed':>5} {'tried':>5} {'s':>6}  found as")
-    with multiprocessing.Pool(args.jobs, maxtasksperchild=1) as pool:
+    with multiprocessing.get_context("fork").Pool(args.jobs, maxtasksperchild=1) as pool:
         for found in pool.imap(_hunt, jobs, chunksize=1):
             alive += found.seed == 0
             what = found.what.partition("\n")[0][:90]
