@@ -1,20 +1,16 @@
-"""The sending end of the bulk lane. While gRPC keeps up, an envelope is handed to it at once, within the turn."""
+"""The sending end of the bulk lane. While gRPC keeps up, an envelope is handed to it when the turn is over."""
 
 import asyncio
 import contextlib
 import time
 from collections.abc import Iterator
 
-import grpc
-
 from cluster.replication.envelope import Envelope
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
 from cluster.transport.pieces import INLINE_BYTES_MAX, PIECE_BYTES, to_messages
-from cluster.transport.polled import PolledCall
 from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, answer_bytes
-from cluster.wire import peer_pb2 as pb
 
 UNCONGESTED_BYTES_MAX = 64 << 10
 CONGESTED_S = 1.0
@@ -30,11 +26,9 @@ class BulkLane:
         self.queue = SendQueue()
         self._remaining_pieces: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
         self._pieces_bytes = self._fetch_reply_bytes = 0  # of that envelope
-        self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
+        self._writer = _Writer(call)
         self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
-        if isinstance(call, PolledCall):
-            call.on_end = self._fail
 
     def try_write_unsplit(self, envelope: Envelope, size: int) -> bool:
         """Write an envelope with its control messages, unless they might be held up here. `size`: see `bulk_bytes`."""
@@ -48,7 +42,7 @@ class BulkLane:
         now_s = time.monotonic()
         if now_s < self._backlog_until_s or (not size and now_s < self._congested_until_s):
             return False
-        if self._call.is_writing and not self._call.is_writable():
+        if not self._writer.is_writable():
             return False
         if size > UNCONGESTED_BYTES_MAX:
             self._congested_until_s = now_s + CONGESTED_S
@@ -64,7 +58,7 @@ class BulkLane:
         queue = self.queue
         if queue.bytes + size > UNCONGESTED_BYTES_MAX:
             self._congested_until_s = time.monotonic() + CONGESTED_S
-        is_writable = self._error is None and self._remaining_pieces is None and self._call.is_writable()
+        is_writable = self._error is None and self._remaining_pieces is None and self._writer.is_writable()
         if is_writable and not queue.bytes:
             self._write(envelope, size)
             return True
@@ -77,7 +71,7 @@ class BulkLane:
         """Write what had to wait. Raises whatever has made a write fail."""
         while True:
             await self.queue.filled.wait()
-            await self._call.writable()
+            await self._writer.writable()
             if self._error is not None:
                 raise self._error
             if self._remaining_pieces is not None:
@@ -89,8 +83,8 @@ class BulkLane:
 
     async def _write_pieces(self, frames: Iterator[bytes]) -> None:
         for frame in frames:
-            await self._call.writable()
-            self._call.begin_write(frame)
+            await self._writer.writable()
+            self._writer.begin_write(frame)
         self._remaining_pieces = None
         if self._pieces_bytes > PIECE_BYTES:
             self._backlog_until_s = time.monotonic() + PIECES_DRAIN_S
@@ -107,22 +101,18 @@ class BulkLane:
             self.queue.filled.set()
             return
         try:
-            self._call.begin_write(to_bytes(envelope))
+            self._writer.begin_write(to_bytes(envelope))
         except Exception as error:  # noqa: BLE001 - it is raised in the connection's task, not in the turn
-            self._fail(error)
-
-    def _fail(self, error: Exception) -> None:
-        self._error = error
-        self.queue.filled.set()
+            self._error = error
+            self.queue.filled.set()
 
 
-class _TaskWriter:
-    """The writes of a `PolledCall`, through the public API: each is a task, which begins when the turn is over."""
+class _Writer:
+    """Writes to a stream without waiting for it. gRPC takes one message at a time, and each is a task."""
 
-    def __init__(self, call: grpc.aio.StreamStreamCall[bytes, pb.HelloReply]) -> None:
+    def __init__(self, call: Call) -> None:
         self._call = call
         self._write_task: asyncio.Task[None] | None = None
-        self.is_writing = True  # only `is_writable` knows better
 
     def is_writable(self) -> bool:
         return self._write_task is None or self._write_task.done()

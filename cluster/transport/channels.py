@@ -7,17 +7,8 @@ import re
 
 import grpc
 
-from cluster.transport import polled
 from cluster.transport.certificate import PeerCertificate
-from cluster.transport.hello import (
-    BULK,
-    CHANNEL_OPTIONS,
-    CONTROL,
-    CONTROL_OPTIONS,
-    LocalIdentity,
-    TransportError,
-)
-from cluster.transport.polled import PolledChannel
+from cluster.transport.hello import CHANNEL_OPTIONS, CONTROL, CONTROL_OPTIONS, LocalIdentity, TransportError
 from cluster.wire import peer_pb2 as pb
 
 _TLS_ERROR_PATTERN = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
@@ -34,35 +25,15 @@ def open_channel(
 ) -> grpc.aio.Channel:
     """A connection to a peer at an IP address. It opens at the first call. Its certificate must have `name`."""
     target = target_of(address, port)
-    credentials, options = _channel_settings(identity, address, lane, name)
-    if credentials is None:
-        return grpc.aio.insecure_channel(target, options=options)
-    return grpc.aio.secure_channel(target, credentials, options=options)
-
-
-def open_bulk_channel(
-    identity: LocalIdentity, address: str, port: int, *, name: str
-) -> grpc.aio.Channel | PolledChannel:
-    """As `open_channel`, for the bulk lane."""
-    if not polled.IS_GRPCIO_SUPPORTED:
-        return open_channel(identity, address, port, BULK, name=name)
-    target = target_of(address, port)
-    credentials, options = _channel_settings(identity, address, BULK, name)
-    if credentials is None:
-        return PolledChannel(grpc.insecure_channel(target, options=options))
-    return PolledChannel(grpc.secure_channel(target, credentials, options=options))
-
-
-def _channel_settings(
-    identity: LocalIdentity, address: str, lane: pb.Lane, name: str
-) -> tuple[grpc.ChannelCredentials | None, list[tuple[str, int | str]]]:
     options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:
-        return None, options
+        return grpc.aio.insecure_channel(target, options=options)
     certificate, key, ca = identity.certificate.content
     if name != address:
         options.append(("grpc.ssl_target_name_override", name))
-    return grpc.ssl_channel_credentials(ca, key, certificate), options
+    return grpc.aio.secure_channel(
+        target, grpc.ssl_channel_credentials(ca, key, certificate), options=options
+    )
 
 
 def open_port(identity: LocalIdentity, server: grpc.aio.Server, host: str, port: int) -> int:

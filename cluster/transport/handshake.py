@@ -28,11 +28,9 @@ from cluster.transport.hello import (
     adopt_roster_in,
     hello_frame,
 )
-from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.wire import peer_pb2 as pb
 
-type Channel = grpc.aio.Channel | PolledChannel
-type Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply] | PolledCall[pb.HelloReply]
+type Call = grpc.aio.StreamStreamCall[bytes, pb.HelloReply]
 type OpenStream = Callable[..., Call]
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
@@ -65,7 +63,7 @@ class EndedWithoutProofError(ConnectionResetError):
 
 
 async def handshake(
-    identity: LocalIdentity, node: int, channel: Channel, lane: pb.Lane, on_hint: OnAddressHint
+    identity: LocalIdentity, node: int, channel: grpc.aio.Channel, lane: pb.Lane, on_hint: OnAddressHint
 ) -> tuple[Call, pb.HelloReply]:
     """Open a stream to a peer. Returns the stream and the reply to the hello.
 
@@ -101,7 +99,7 @@ def check_reply(identity: LocalIdentity, reply: pb.HelloReply) -> None:
 
 
 async def authenticate(
-    identity: LocalIdentity, channel: Channel, *, node: int, peer: int, lane: pb.Lane
+    identity: LocalIdentity, channel: grpc.aio.Channel, *, node: int, peer: int, lane: pb.Lane
 ) -> Call:
     """Open a stream as `node`, on which both ends have proved to know the secret. `peer` may be `ANY_NODE_ID`."""
     exchange: OpenStream = channel.stream_stream(

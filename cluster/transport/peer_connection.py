@@ -17,10 +17,10 @@ import grpc
 from cluster.backoff import Backoff
 from cluster.replication.envelope import Envelope
 from cluster.transport.bulk_lane import BulkLane
-from cluster.transport.channels import open_bulk_channel, open_channel, target_of
+from cluster.transport.channels import open_channel, target_of
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS, Dialer, UnreachableError
-from cluster.transport.handshake import Call, Channel, OnAddressHint, RefusedError, handshake
+from cluster.transport.handshake import Call, OnAddressHint, RefusedError, handshake
 from cluster.transport.hello import BULK, CONTROL, LocalIdentity
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
@@ -59,7 +59,7 @@ class ConnectionEvents:
 
 class _Channels(NamedTuple):
     control: grpc.aio.Channel
-    bulk: Channel
+    bulk: grpc.aio.Channel
 
     async def close(self) -> None:
         await self.bulk.close()
@@ -195,7 +195,7 @@ class PeerConnection:
         identity, dialer = self._identity, self.dialer
         channels = _Channels(
             open_channel(identity, address, dialer.port, CONTROL, name=dialer.host),
-            open_bulk_channel(identity, address, dialer.port, name=dialer.host),
+            open_channel(identity, address, dialer.port, BULK, name=dialer.host),
         )
         try:
             async with _hello_timeout(channels.control):

@@ -4,14 +4,6 @@ import pytest
 
 from cluster.transport import EVENT_ENGINE_OFF_FLAGS
 from cluster.transport.fallback import describe_fallback
-from cluster.transport.polled import TESTED_RELEASES
-from tests.cluster.transport.ends import ROOT
-
-
-def test_the_locked_grpcio_writes_directly() -> None:
-    """Otherwise `make lock` would make every link dearer unnoticed. polled.py says what to do."""
-    locked = (ROOT / "requirements.lock").read_text()
-    assert any(f"\ngrpcio=={release} " in locked for release in TESTED_RELEASES)
 
 
 @pytest.mark.parametrize("experiments", ["", "-event_engine_client"])

@@ -18,8 +18,6 @@ from tests.net.loops import until
 from tests.ports import free_ports
 
 
-@pytest.mark.rotates("_each_api", 1)
-@pytest.mark.usefixtures("_each_api")
 def test_links_come_up_and_carry_envelopes_in_order() -> None:
     """Each lane keeps its order; sender and boot are those of the hello."""
 
@@ -47,7 +45,6 @@ def test_links_come_up_and_carry_envelopes_in_order() -> None:
     asyncio.run(run())
 
 
-@pytest.mark.usefixtures("_each_api")
 def test_control_overtakes_bulk() -> None:
     """A heartbeat must not wait behind megabytes of entries."""
 
@@ -135,8 +132,6 @@ def test_mismatch_is_refused_with_one_line(caplog: pytest.LogCaptureFixture) -> 
     assert any("refused node 1" in text and "it is of cluster 'c', this is 'other'" in text for text in texts)
 
 
-@pytest.mark.rotates("_each_api", 1)
-@pytest.mark.usefixtures("_each_api")
 def test_end_of_a_process_is_known_by_its_refusal() -> None:
     """SIGKILL: the stream breaks and the address refuses; a new process has a new boot."""
 

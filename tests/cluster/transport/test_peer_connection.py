@@ -24,8 +24,6 @@ from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.ends import pair
 from tests.net.loops import until
 
-pytestmark = pytest.mark.usefixtures("_each_api")
-
 
 class Peer:
     """Answers the hello; ends the first streams with a status of its choice."""

@@ -74,7 +74,6 @@ async def _carry(envelopes: list[Envelope], received: list[Envelope]) -> None:
         await two.close()
 
 
-@pytest.mark.usefixtures("_each_api")
 def test_envelopes_arrive_whole_and_in_order() -> None:
     payloads = [(LARGE, b"", LARGE[1:]), (b"between",), (LARGE[2:], MEDIUM, b"last"), (MEDIUM,)]
     received: list[Envelope] = []
