@@ -101,6 +101,9 @@ class Config(BaseModel):
         "warren", description="name of the cluster; it is the same on each node and never changes"
     )
     data: Path = Field(Path("warren-data/n1"), description="data directory of this node")
+    ignore_rabbitmq_data: bool = Field(
+        False, description="in the image: start empty although the volume holds the data of a RabbitMQ"
+    )
     amqp: AddressField = Field(Address("127.0.0.1", 5672), description="address for AMQP clients, host:port")
     http: AddressField = Field(
         Address("127.0.0.1", 15672), description="address for status, health and metrics, host:port"
@@ -273,6 +276,11 @@ class Config(BaseModel):
     move_queues: bool = Field(
         True,
         description="move queues between shards automatically, to even out disks and load or to pack a small cluster",
+    )
+    hold_upgrade: bool = Field(
+        False,
+        description="keep the behaviour and the formats of the previous release, so that each node can go back to "
+        "it, until `warren upgrade finish`",
     )
 
     standby_of: PrimaryUrlsField = Field(
