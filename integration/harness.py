@@ -100,6 +100,8 @@ class Node:
         arguments = ["serve", "--config", str(self.file)]
         with (self.home / "warren.log").open("ab") as log:
             if self.program == PROGRAM:
+                if "bootstrap_wait_ms" not in self.file.read_text():
+                    arguments += ["--bootstrap-wait-ms", "0"]  # it would hold up each test of a single node
                 self.process = fork_server.start(arguments, log, log, server=self.amqp)
                 return
             self.process = subprocess.Popen(

@@ -53,8 +53,9 @@ from node.runtime.client_ports import ClientPorts
 from node.runtime.core_factory import make_core, session_options
 from node.runtime.damage.room import RoomKeeper
 from node.runtime.default_user import DefaultUser
-from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
+from node.runtime.discovery import pause, stale_store_error
 from node.runtime.fallbacks import fallback_warnings
+from node.runtime.formation_alarms import no_seeds_alarm, split_alarm
 from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
 from node.runtime.links import NODE_TICKS_PER_LINK_TICK, LinkRunner
@@ -97,6 +98,7 @@ from node.storage.writer import Writer
 from node.system import swap
 from node.system.allocators import tune_gc
 from node.system.file_descriptors import clients_max
+from node.system.logs import warn_always
 from node.system.memory import usage
 from node.system.memory_alarm import is_out_of_memory
 from node.system.restart import forbid_restart, restart
@@ -455,6 +457,7 @@ class Node:
                 LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._memory_holders.recent)),
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._resources.tls.alarm),
+                LocalAlarm("split_cluster", lambda: split_alarm(config, core.host.roster)),
                 LocalAlarm("no_seeds", lambda: no_seeds_alarm(config, core.host.roster)),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
                 LocalAlarm("damaged_store", lambda: self._scrubber.status().damage_alarm()),
@@ -635,7 +638,7 @@ class Node:
         config, local = self._config, self._bootstrap.local
         self._roster_follower.follow()
         for note in local.notes() if self._siblings.is_first else ():
-            logger.warning("%s", note)
+            warn_always(logger, note)
         self._core.host.membership.register(self._bootstrap.profile)
         self._spawn(self._roster_follower.run(self._seeds))
         if not config.cluster_secret:

@@ -113,7 +113,9 @@ class LocalIdentity:
         roster: returns the newest roster of this node, if it has one.
         on_roster: gets a newer roster that a node of the same cluster has shown.
         on_address: gets the id and the `address` of a peer that this node has accepted.
-        answer: answers the question in a join call. The nodes of a standby have no other way to talk.
+        on_member_call: gets the IP address of a running member that has called this node in vain, and its `address`.
+            That is empty if the member looks for another id.
+        answer: answers the question in a join call. Nodes without a cluster have no other way to talk.
     """
 
     cluster: str
@@ -130,6 +132,7 @@ class LocalIdentity:
     roster: Callable[[], Roster | None] = lambda: None
     on_roster: Callable[[Roster], None] = lambda _: None
     on_address: Callable[[int, str], None] = lambda _node, _address: None
+    on_member_call: Callable[[str, str], None] = lambda _ip, _address: None
     answer: Callable[[bytes], Awaitable[bytes]] | None = None
 
     @property

@@ -28,6 +28,7 @@ from cluster.transport.codec import from_bytes
 from cluster.transport.frames import ANNOUNCEMENT_TAG, split
 from cluster.transport.hello import (
     ANY_NODE_ID,
+    CONTROL,
     DISCOVERY,
     JOIN,
     LocalIdentity,
@@ -153,6 +154,8 @@ class PeerServicer:
         reply = reply_to_hello(self._identity, self._peers, hello)
         if reply.rejection or hello.lane == DISCOVERY or not reply.cluster_id:
             self._on_peer_activity(hello.node, _ip_address(context.peer()))
+            if hello.lane == CONTROL:
+                self._identity.on_member_call(_ip_address(context.peer()), hello.address)
             # A node that has not found its cluster yet answers only discovery. Other callers will try again.
             if hello.lane == DISCOVERY or reply.cluster_id:
                 await context.write(reply)
@@ -166,7 +169,7 @@ class PeerServicer:
         self._peer_by_connection[context.peer()] = hello.node  # before the reply: the peer may query at once
         try:
             await context.write(reply)
-            if hello.lane == pb.LANE_CONTROL:
+            if hello.lane == CONTROL:
                 self._on_peer_activity(hello.node, _ip_address(context.peer()))
             yield True
         finally:
@@ -240,6 +243,8 @@ class PeerServicer:
         if target != self._identity.node:
             await context.send_initial_metadata(proved)
             context.set_trailing_metadata(proved)
+            if lane == CONTROL:
+                self._identity.on_member_call(_ip_address(connection), "")
             # Perhaps an attacker relays the call of a peer to this node. It must get no more.
             if self._identity.node != ANY_NODE_ID:
                 self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")

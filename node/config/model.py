@@ -33,6 +33,7 @@ from node.config.addresses import (
     parse_peers,
 )
 from node.config.auth_backends import BackendPair, check_url, parse_backend_chain
+from node.config.formation_hints import FormationHints
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.primary_urls import PrimaryAccount, credentials_in, parse_primary_urls
@@ -163,6 +164,13 @@ class Config(BaseModel):
         (),
         description="nodes of a running cluster that this node joins: host:port,...; "
         "a DNS name stands for all its addresses",
+    )
+    bootstrap_wait_ms: MillisecondsField = Field(
+        3000,
+        ge=0,
+        le=3_600_000,
+        description="how long a blank node with a cluster secret listens for former members before it bootstraps "
+        "a cluster alone",
     )
     advertise: OptionalAddressField = Field(
         None,
@@ -766,6 +774,7 @@ class Config(BaseModel):
     _notes: tuple[str, ...] = PrivateAttr(())
     _plugins: frozenset[str] = PrivateAttr(frozenset())
     _opens_guest_while_alone: bool = PrivateAttr(False)
+    _formation: FormationHints = PrivateAttr(FormationHints())
 
     @field_validator("name", "cluster_name")
     @classmethod
@@ -1007,6 +1016,20 @@ class Config(BaseModel):
         return config
 
     @property
+    def formation(self) -> FormationHints:
+        return self._formation
+
+    def with_formation(self, hints: FormationHints) -> Config:
+        config = self.model_copy()
+        config._formation = hints
+        return config
+
+    @property
+    def target_cluster_size(self) -> int:
+        """In the image, how many nodes RabbitMQ's files expect; 0 if they do not say."""
+        return self._formation.size
+
+    @property
     def host_label(self) -> str:
         return self.host or socket.gethostname()
 
@@ -1020,4 +1043,5 @@ class Config(BaseModel):
     @property
     def may_bootstrap(self) -> bool:
         """Whether this node may be a founder of a new cluster. With seeds it must be named in `peers` for that."""
-        return not self.seeds or any(peer.name == self.name for peer in self.peers)
+        is_listed = any(peer.name == self.name for peer in self.peers)
+        return not self.seeds or is_listed or self._formation.electors > 0

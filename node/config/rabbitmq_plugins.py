@@ -10,6 +10,7 @@ PLUGINS_BUILT_IN: Final = frozenset({
     "rabbitmq_web_dispatch", "rabbitmq_auth_backend_cache", "rabbitmq_auth_backend_http", "rabbitmq_auth_backend_ldap",
     "rabbitmq_shovel", "rabbitmq_shovel_management", "rabbitmq_federation", "rabbitmq_federation_management",
     "rabbitmq_exchange_federation", "rabbitmq_queue_federation", "rabbitmq_federation_common", "rabbitmq_amqp1_0",
+    "rabbitmq_peer_discovery_common", "rabbitmq_peer_discovery_k8s",
 })  # fmt: skip
 """Always on. Tools search the HTTP API and `rabbitmq-plugins list` for those that they need."""
 PLUGIN_PORTS: Final = {"mqtt": 1883, "stomp": 61613, "stream": 5552}

@@ -229,6 +229,7 @@ class Bootstrap:
             store=self.environment.uuid,
             set_reason=set_reason,
             history=self._directory_history,
+            is_restored=self._restored_start.is_pending,
         )
         if standby is not None:
             return await standby.run(discoverer, Seeds(identity), stop)

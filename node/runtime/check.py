@@ -21,6 +21,7 @@ from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import read_inputs
 from node.storage.data_directory import has_data, inspect_directory
 from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers
+from node.system.logs import warn_always
 lazy from node.auth.oauth.provider_client import ProviderError, client_tls_context  # few nodes need it
 
 logger = logging.getLogger(__name__)
@@ -29,7 +30,7 @@ logger = logging.getLogger(__name__)
 def check_config(config: Config) -> None:
     """Log what a start would warn of. Raises ConfigError for what would stop it, or could never work."""
     for note in config.notes:
-        logger.warning("%s", note)
+        warn_always(logger, note)
     inputs = read_inputs(config)
     if (alarm := inputs.tls.alarm()) and inputs.tls.peer_certificate is None:  # else it is logged already
         logger.warning("%s", alarm)

@@ -8,20 +8,21 @@ This module does the IO; cluster/membership/bootstrap.py decides on a bootstrap.
 
 import asyncio
 import contextlib
+import time
 import uuid
 from collections.abc import AsyncIterator, Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, choose_cluster
+from cluster.membership.founder_election import Ballot, FounderElection
 from cluster.replication.version import OLDER_RELEASE_TEXT
-from cluster.roster import Profile, Roster
+from cluster.roster import Profile
 from cluster.transport.discovery import Discovery
 from cluster.transport.hello import ANY_NODE_ID, LocalIdentity, TransportError
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import NO_ADDRESS_TEXT, NO_ANSWER_TEXT, Answers, Seed, Seeds
-from node.config.addresses import Address
+from node.config.addresses import Address, parse_address
 from node.config.settings import Config
-from node.management.finding import Finding
 from node.runtime.address_book import advertised_address, is_loopback, source_ip
 from node.runtime.local_roster import LocalRoster
 from node.storage.data_directory import DirectoryHistory
@@ -32,6 +33,7 @@ CLOSE_GRACE_S = 1.0
 """For the answer to a promotion, which is on its way to another node when the discovery of a standby ends."""
 LOGGED_SEEDS_MAX = 8
 """Seeds that one line of the log names."""
+BALLOT_QUESTION = b"view"
 FORMATION_MISMATCH_PREFIX = "refuses this node: it is of cluster"
 """How every release begins to say that peers, shards or replicas differ."""
 
@@ -59,6 +61,7 @@ class Discoverer:
         store: identity of the empty store.
         set_reason: receives what the node waits for.
         history: what the data directory shows of earlier memberships.
+        is_restored: the node has a backup to bootstrap from. That replaces a cluster, so its members do not count.
 
     Attributes:
         silent_peers: the names of those that did not answer the last `find_running_cluster`.
@@ -73,7 +76,17 @@ class Discoverer:
         store: str,
         set_reason: Callable[[str], None],
         history: DirectoryHistory,
+        is_restored: bool = False,
     ) -> None:
+        self._callers: dict[Address, None] = {}  # where the members that have called this node may be
+        self._election: FounderElection[Address] | None = None
+        if not is_restored:
+            identity = replace(identity, on_member_call=self._note_caller)
+        if config.formation.electors and identity.answer is None:
+            self._election = FounderElection(store, config.formation.electors)
+            identity = replace(identity, answer=self._tell_view)
+        self._is_restored = is_restored
+        self._quiet_until_s = 0.0
         self._config = config
         self._identity = identity
         self._local = local
@@ -89,8 +102,9 @@ class Discoverer:
     async def find(self, stop: asyncio.Event) -> DiscoveryResult | None:
         """None: the node was stopped first. Raises TransportError if the cluster's port cannot be bound."""
         try:
-            if self._peers or self._config.seeds:
-                await self._discovery.listen(*self._config.cluster)
+            is_listening = await self._listen()
+            if is_listening and not self._peers and not self._is_restored:
+                self._quiet_until_s = time.monotonic() + self._config.bootstrap_wait_ms / 1000
             while not stop.is_set():
                 outcome = await self._try_round(await self._inquire())
                 if isinstance(outcome, DiscoveryResult):
@@ -103,17 +117,36 @@ class Discoverer:
 
     @contextlib.asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
-        """For `find_running_cluster`. A single node can do without its port. Raises TransportError for any other."""
+        """For `find_running_cluster`. Raises TransportError."""
         try:
-            try:
-                if self._config.cluster_secret:
-                    await self._discovery.listen(*self._config.cluster)
-            except TransportError:
-                if self._peers or self._config.seeds:
-                    raise
+            await self._listen()
             yield
         finally:
             await self._discovery.close(CLOSE_GRACE_S)
+
+    async def _listen(self) -> bool:
+        """False for a single node that does without its port. Raises TransportError for any other."""
+        if not self._config.cluster_secret:
+            return False
+        try:
+            await self._discovery.listen(*self._config.cluster)
+        except TransportError:
+            if self._peers or self._config.seeds:
+                raise
+            return False
+        return True
+
+    def _note_caller(self, ip: str, address: str) -> None:
+        """Its name may not resolve here. One that tells no address probably has the port of this node."""
+        port = self._config.cluster.port
+        with contextlib.suppress(ValueError):
+            announced = parse_address(address)
+            self._callers[announced], port = None, announced.port
+        self._callers[Address(ip, port)] = None
+
+    async def _tell_view(self, _question: bytes) -> bytes:
+        assert self._election is not None
+        return self._election.view
 
     async def find_running_cluster(self, left: Collection[str]) -> DiscoveryResult | str | None:
         """One round of a node that bootstraps nothing, and shuns the clusters with the ids `left`.
@@ -153,10 +186,30 @@ class Discoverer:
         # After a change of the roster, the place of a name in `peers` may no longer be its id.
         if record is None or any(reply.revision > local.roster.revision for reply in received):
             return self._waiting_reason(replies, answers)
-        if not is_existing and (doubtful := self._inconclusive_answers(answers)):
-            return f"bootstraps no cluster while a seed may have one: {describe_answers(doubtful)}"
+        if not is_existing and (reason := self._reason_not_to_bootstrap(answers)):
+            return reason
         local.enter(record.cluster, local.node, local.roster)
         return DiscoveryResult(record, received, is_complete=True)
+
+    def _reason_not_to_bootstrap(self, answers: Answers) -> str:
+        """For a node whose peers are all blank. Empty if there is none."""
+        if self._callers:
+            callers = ", ".join(map(str, list(self._callers)[:LOGGED_SEEDS_MAX]))
+            return (
+                f"bootstraps no cluster, because the members of one have called it (from {callers}): "
+                "if it cannot reach them there, give it their addresses in seeds"
+            )
+        if self._election is not None and not self._election.count(_ballots_in(answers)):
+            return (
+                f"waits for {self._config.formation.electors} nodes to agree on the one that bootstraps the cluster "
+                f"({describe_answers(answers)}): if the cluster has fewer, say so in "
+                "cluster_formation.target_cluster_size_hint; if an address is gone for good, restart this node"
+            )
+        if doubtful := self._inconclusive_answers(answers):
+            return f"bootstraps no cluster while a seed may have one: {describe_answers(doubtful)}"
+        if time.monotonic() < self._quiet_until_s:
+            return "listens for the members of a former cluster before it bootstraps a new one"
+        return ""
 
     def _decide_bootstrap(self, replies: Replies) -> BootstrapRecord | None:
         received = {
@@ -174,7 +227,10 @@ class Discoverer:
         config, local = self._config, self._local
         # Its own entry in `peers` matters only to tell this node from others among the addresses of a seed.
         peers = [peer.address for peer in config.peers if peer.name != config.name or config.seeds]
-        return await self._seeds.inquire([*peers, *local.peers.values(), *config.seeds])
+        addresses = [*peers, *local.peers.values(), *config.seeds, *self._callers]
+        if self._election is None:
+            return await self._seeds.inquire(addresses)
+        return await self._seeds.inquire([*addresses, *self._election.candidates], BALLOT_QUESTION)
 
     def _members_among(self, answers: Answers) -> dict[Seed, JoinReply]:
         """The seeds of a cluster that this node may join, those with the newest roster first."""
@@ -257,27 +313,27 @@ class Discoverer:
         if older and any(str(reply).startswith(FORMATION_MISMATCH_PREFIX) for reply in replies.values()):
             return f"cannot join: {describe_answers(older)}; or correct the settings: {silent[0]}"
         if silent:
-            return (
-                f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(silent + former)}"
+            is_mismatch = any(str(each).startswith(FORMATION_MISMATCH_PREFIX) for each in replies.values())
+            hint = (
+                "; give all nodes the same list of nodes, and the same shards and replicas"
+                if is_mismatch
+                else ""
             )
+            return f"waits for all nodes, to bootstrap the cluster or to join it: {'; '.join(silent + former)}{hint}"
         if former:
             return f"bootstraps no new cluster: {'; '.join(former)}; the log of that node says what to do"
         return f"waits for {self._local.name_of(1)} to bootstrap the cluster"
 
 
-def no_seeds_alarm(config: Config, roster: Roster) -> Finding | None:
-    """For a member that would ask no other node after losing its disk, and so bootstrap a second cluster."""
-    if len(config.peers) > 1 or config.standby_of or not config.may_bootstrap:
-        return None
-    own = {config.cluster, config.advertise, *[peer.address for peer in config.peers]}
-    others = [
-        each.profile.address for each in roster.members.values() if each.profile.node_name != config.name
-    ]
-    if not others or not own.issuperset(config.seeds):
-        return None
-    remedy = f'set seeds = "{",".join(others[:LOGGED_SEEDS_MAX])}", and restart it'
-    problem = f"{config.name} would create a second cluster if it lost its disk:"
-    return Finding(problem, f"remove peers, {remedy}" if config.peers else remedy)
+def _ballots_in(answers: Answers) -> dict[Address, Ballot | None]:
+    """By IP address. A name that DNS denies has none."""
+    return {
+        Address(seed.ip, seed.port): None
+        if isinstance(reply, str)
+        else Ballot(reply.discovery.store, reply.answer)
+        for seed, reply in answers.items()
+        if reply != NO_ADDRESS_TEXT
+    }
 
 
 def own_profile(config: Config, address: Address, store: str) -> Profile:

@@ -53,7 +53,8 @@ class RestoreRefused(Exception):
 
 def is_restore_target(config: Config) -> bool:
     """Whether this node would found the cluster. The others join it and copy, so no two replicas can differ."""
-    return config.may_bootstrap and config.members[0].name == config.name
+    is_first = config.members[0].name == config.name and not config.formation.electors
+    return config.may_bootstrap and is_first
 
 
 def check_restorable(config: Config, positions: Sequence[Position]) -> None:

@@ -69,7 +69,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     levels = logs.configure(config.log_level, config.log_format, node_name_of(config.name), process)
     lines = install_log_buffer()
     for note in config.notes if is_first else ():
-        logger.warning("%s", note)
+        logs.warn_always(logger, note)
     set_stack_size()
     raise_limit()
     definitions, tls, tokens, chain = read_inputs(config)

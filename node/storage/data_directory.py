@@ -326,6 +326,13 @@ def stored_cluster_id(path: Path) -> str:
     return ""
 
 
+def stored_name(path: Path) -> str:
+    """The name of the member to which a data directory belongs; empty if it is not recorded."""
+    with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
+        return _read_identity(path / IDENTITY_FILE).name
+    return ""
+
+
 def is_running(path: Path) -> bool:
     """Whether a process holds the lock of the data directory."""
     try:

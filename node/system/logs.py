@@ -78,6 +78,11 @@ def configure(level: str, log_format: Literal["text", "json"], node: str, proces
     return Levels(level)
 
 
+def warn_always(logger: logging.Logger, text: str) -> None:
+    """Warn at any log level, of a setting that does not act as it was written."""
+    logger.handle(logger.makeRecord(logger.name, logging.WARNING, "", 0, "%s", (text,), None))
+
+
 def formatter_of(log_format: Literal["text", "json"], node: str, process: str = "") -> logging.Formatter:
     """Both escape what is not printable, so that no name can forge a line or command a terminal."""
     return _TextFormatter(process) if log_format == "text" else _JsonFormatter(node, process)

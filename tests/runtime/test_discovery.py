@@ -35,7 +35,12 @@ def test_node_bootstraps_only_if_dns_says_that_its_seed_does_not_exist(
 
     monkeypatch.setattr(resolver, "resolve", resolve)
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    settings = {"cluster": address, "peers": f"n1={address}", "seeds": "others:7672"}
+    settings = {
+        "cluster": address,
+        "peers": f"n1={address}",
+        "seeds": "others:7672",
+        "bootstrap_wait_ms": "0",
+    }
     config = load(None, {"name": "n1", "data": str(tmp_path), "cluster_secret": "s" * 32, **settings})
     directory = claim(config)
 

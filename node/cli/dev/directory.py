@@ -205,6 +205,7 @@ class DevDirectory:
         if needs_seeds and (others := [each for each in members if each != name]):
             values["seeds"] = ",".join(ports.listeners(each)["cluster"] for each in others)
         values["cluster_secret_file"] = str(self.secret_file)
+        values["bootstrap_wait_ms"] = "0"  # a node that has other members has them as seeds
         values["memory_bytes_max"] = str(usable_bytes() // len(members))
         if processes > 1:
             values["processes"] = str(processes)

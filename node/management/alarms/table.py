@@ -68,6 +68,7 @@ ALARMS: Final = (
     Alarm("out_of_memory", Severity.CRITICAL, None),
     Alarm("descriptors", Severity.CRITICAL, None),
     Alarm("certificate", Severity.CRITICAL, None),
+    Alarm("split_cluster", Severity.CRITICAL, None),
     Alarm("no_seeds", Severity.WARNING, None),
     Alarm("link_stalled", Severity.WARNING, None),
     Alarm("damaged_store", Severity.CRITICAL, None),

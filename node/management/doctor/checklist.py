@@ -34,7 +34,7 @@ _QUEUES: Final = Needs.MAJORITY | Needs.ALL_VHOSTS
 _SETTINGS: Final = Needs.ANSWERS | Needs.ADMINISTRATOR
 
 CHECKLIST: Final = (
-    Item("nodes", machines.check_nodes, Needs.MAJORITY, ("few_replicas", "placement", "no_seeds")),
+    Item("nodes", machines.check_nodes, Needs.MAJORITY, ("few_replicas", "placement", "no_seeds", "split_cluster")),
     Item("zones", machines.check_zones, Needs.MAJORITY),
     Item("disks", machines.check_disks, Needs.ANSWERS, ("slow_disk",), "whether a flush reaches stable storage"),
     Item("sizing", machines.check_sizing, Needs.ANSWERS, ("disk", "memory", "out_of_memory", "descriptors"),

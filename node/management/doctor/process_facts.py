@@ -64,6 +64,7 @@ class ProcessFacts(NamedTuple):
     links_anywhere: bool
     has_external_users: bool
     habits: dict[str, list[Sequence[str]]]
+    has_short_cookie: bool = False
 
     @property
     def node(self) -> str:
@@ -90,6 +91,7 @@ async def answer_checkup(managed: ManagedNode, query: Checkup) -> AsyncIterator[
             secret_flags=secret_flags(_command_line(managed.status.status().pid)),
             links_anywhere=config.link_targets == (ANYWHERE,),
             has_external_users=_has_external_users(config),
+            has_short_cookie=config.formation.has_short_cookie,
             habits=await _survey_clients(managed, query.vhosts),
         )
     ]

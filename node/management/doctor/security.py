@@ -104,6 +104,11 @@ def check_secrets(evidence: Evidence) -> Iterator[Result]:
         f"each user of the machine can read the secret in {flags}.",
         f"Change it, put it into a file such as cluster_secret_file instead of a flag, {_RESTART}",
     )
+    yield from on_nodes(
+        [each for each in evidence.processes if each.has_short_cookie],
+        "the Erlang cookie is so short that it can be guessed, and whoever has it can join the cluster.",
+        "Give all nodes one from `openssl rand -hex 32`, and restart them together.",
+    )
 
 
 def check_link_targets(evidence: Evidence) -> Iterator[Result]:

@@ -80,7 +80,7 @@ def sibling_config(config: Config, process: int, first: Address, *, has_cluster:
         first: the address that the first process advertises.
         has_cluster: its directory names one. Until then it asks only the first process, whose cluster it must join.
     """
-    return config.model_copy(
+    return config.with_formation(config.formation._replace(electors=0)).model_copy(
         update={
             "name": member_name(config.name, process),
             "former_name": config.former_name and member_name(config.former_name, process),

@@ -85,7 +85,7 @@ def _with_secret(config: Config) -> Config:
     if has_stored_peers(config.data):
         raise StartupError(NO_SECRET_TEXT)
     logger.info("no node can join this one: for that, give all of them the same cluster_secret")
-    update: dict[str, object] = {"cluster_secret": secrets.token_hex(32)}
+    update: dict[str, object] = {"cluster_secret": secrets.token_hex(32), "bootstrap_wait_ms": 0}
     if config.cluster_certificate_file is None:  # it would not name that address
         address = Address("127.0.0.1", config.cluster.port) if config.cluster.is_wildcard else config.cluster
         update |= {"cluster": address, "advertise": None, "peers": (Member(config.name, address),)}

@@ -44,6 +44,9 @@ NODE_IP_VARIABLE = "RABBITMQ_NODE_IP_ADDRESS"
 """This variable has no key."""
 STATIC_SHOVELS_KEY = "rabbitmq_shovel.shovels"
 """Its entry has only the names of the shovels: their settings have passwords."""
+CLASSIC_NODES_KEY = "cluster_formation.classic_config.nodes"
+COOKIE_FLAG, DISTRIBUTION_FLAG = "-setcookie", "-proto_dist"
+"""Of the flags for Erlang itself, only these keep their values."""
 DEFAULT_VARIABLES = {
     "RABBITMQ_DEFAULT_USER": "default_user",
     "RABBITMQ_DEFAULT_PASS": "default_pass",
@@ -74,6 +77,7 @@ _ERLANG_COMMENT = re.compile(r'("(?:\\.|[^"\\])*")|%.*')
 _VARIABLE_PATTERN = re.compile(r"\$\((\w+)\)")
 _ERLANG_KEYS = {
     "rabbit.tcp_listeners": "listeners.tcp",
+    "rabbit.cluster_nodes": CLASSIC_NODES_KEY,
     "rabbit.ssl_listeners": "listeners.ssl",
     "rabbitmq_management.load_definitions": "management.load_definitions",
     "rabbitmq_management.disable_basic_auth": "management.disable_basic_auth",
@@ -165,6 +169,9 @@ def from_erlang_flags(text: str, source: str) -> Iterator[ConfEntry]:
             flags.append([])
         flags[-1].append(word)
     for flag, *rest in flags:
+        if flag in (COOKIE_FLAG, DISTRIBUTION_FLAG):
+            yield ConfEntry(flag, " ".join(rest).strip("'\""), source, flag)
+            continue
         if not flag.startswith("-rabbit") or not rest or len(rest) % 2:
             yield ConfEntry(flag, "", source, flag)
             continue
@@ -245,6 +252,10 @@ def _list_entries(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | N
     numbered = [(f".{number}", each) for number, each in enumerate(items, start=1)]
     if key == "loopback_users":
         return [("", "none"), *[(f".{user}", "true") for user in items]]
+    if key == CLASSIC_NODES_KEY:  # a list of nodes, or that list and a type of node
+        return (
+            numbered if isinstance(items[0], str) else [(f".{at}", each) for at, each in enumerate(items[0])]
+        )
     if key == "default_user_tags":
         return [(f".{tag}", "true") for tag in items]
     if key == "default_permissions":

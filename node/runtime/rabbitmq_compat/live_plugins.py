@@ -19,6 +19,7 @@ from node.runtime.protocols import PROTOCOLS
 from node.runtime.rabbitmq_compat.sources import read_plugins
 from node.storage.data_directory import StartupError
 from node.system.local_secret import plugins_socket
+from node.system.logs import warn_always
 
 logger = logging.getLogger(__name__)
 
@@ -75,7 +76,7 @@ class LivePlugins:
             self._config = config
         notes = [note for note in fresh.notes if note not in config.notes]
         for note in notes:
-            logger.warning("%s", note)
+            warn_always(logger, note)
         return notes
 
     def _load(self) -> Config:

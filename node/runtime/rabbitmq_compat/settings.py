@@ -12,11 +12,13 @@ from itertools import permutations
 from pathlib import Path
 from typing import Final
 
+from node.config.formation_hints import FormationHints
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_BY_PROTOCOL, PLUGINS_WITH_PORTS
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import NO_LDAP_RULE_TEXT, UnusableBackend
 from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS_KEY, ConfEntry
+from node.runtime.rabbitmq_compat.formation import translate_formation
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.sign_on import SIGN_ON
 from node.runtime.rabbitmq_compat.sources import Sources
@@ -150,14 +152,18 @@ def _merged_config(
     scratch: Path | None,
 ) -> Config:
     explicit = set(own.model_fields_set)
-    notes, defaults = [*rabbitmq.notes, *translation.notes], {}
+    notes: list[str] = []
+    defaults, hints = {}, FormationHints()
     if image.is_image():
         # Images have always set these by variables, which go before the file. A node must not move because of that.
         for name in (*_IMAGE_ADDRESSES, "data"):
             if name in explicit and name not in flags and f"{ENV_PREFIX}{name.upper()}" not in os.environ:
                 explicit.remove(name)
                 notes.append(f"{file}: {name} has no effect in the image: set {ENV_PREFIX}{name.upper()}")
-        defaults = _image_defaults(own, explicit, translation, root, notes, scratch=scratch)
+        data = _data_directory(own, explicit, root, notes, may_make=scratch is None)
+        explicit -= {name for name in ("peers", "seeds", "cluster_secret") if not getattr(own, name)}
+        hints = translate_formation(translation, own, explicit, root=root, data=data)
+        defaults = _image_defaults(own, explicit, translation, root, notes, data=data, scratch=scratch)
     if "rabbitmq_event_exchange" in rabbitmq.plugins:
         defaults["events_need_tag"] = "false"  # who enables the plugin shows events to all who may read them
     translated = {name: each for name, each in translation.settings.items() if name not in explicit}
@@ -177,7 +183,8 @@ def _merged_config(
         raise _error_with_rabbitmq_key(error, translated, explicit) from None
     if "loopback_users" in defaults and "loopback_users" not in explicit:
         config = config.with_guest_open_while_alone()
-    return config.with_notes([*notes, *_notes_on_unused(translation.unused, rabbitmq)])
+    notes = [*rabbitmq.notes, *translation.notes, *notes, *_notes_on_unused(translation.unused, rabbitmq)]
+    return config.with_notes(notes).with_formation(hints)
 
 
 def _error_with_rabbitmq_key(
@@ -209,15 +216,29 @@ def _read_variables(own: Config) -> Sources:
         return Sources(notes=[f"{error}; so no RABBITMQ_DEFAULT_* variable has an effect"])
 
 
+def _data_directory(own: Config, explicit: set[str], root: Path, notes: list[str], *, may_make: bool) -> Path:
+    """Adds to the notes. Raises ConfigError, before anything is written."""
+    data, on_volume = (own.data, []) if "data" in explicit else volume.choose_data_directory(root, os.environ)
+    notes += on_volume
+    notes += volume.check_rabbitmq_data(
+        root, os.environ, may_start=own.ignore_rabbitmq_data or has_data(data)
+    )
+    if may_make and "data" not in explicit:
+        volume.make_data_directory(data, root)
+    return data
+
+
 def _image_defaults(
-    own: Config, explicit: set[str], translation: Keys, root: Path, notes: list[str], *, scratch: Path | None
+    own: Config,
+    explicit: set[str],
+    translation: Keys,
+    root: Path,
+    notes: list[str],
+    *,
+    data: Path,
+    scratch: Path | None,
 ) -> dict[str, str]:
     """What the image sets where nobody else does. Adds to the notes, and corrects the translation."""
-    data = own.data
-    if "data" not in explicit:
-        data, on_volume = volume.choose_data_directory(root, os.environ, may_make=scratch is None)
-        notes += on_volume
-    notes += volume.notes_on_rabbitmq_data(root, os.environ)
     defaults = _IMAGE_ADDRESSES | {"data": str(data)}
     loopback = translation.settings.get("loopback_users")
     if (
@@ -261,11 +282,6 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
     for source, each in names.items():
         yield f"{source}: no effect in Warren: {', '.join(each)}"
     yield from filter(None, map(warning_for, unused))
-    if any(
-        entry.key.startswith(("cluster_formation.", "cluster_nodes", "rabbit.cluster_nodes"))
-        for entry in unused
-    ):
-        yield f"RabbitMQ's peer discovery forms no cluster here: {ENV_PREFIX}PEERS does (docs/operations/containers.md)"
     missing = [plugin for plugin in rabbitmq.plugins if plugin not in PLUGINS_BUILT_IN | PLUGINS_WITH_PORTS]
     if missing:
         yield f"{rabbitmq.plugins[missing[0]]}: Warren does not have these plugins: {', '.join(missing)}"

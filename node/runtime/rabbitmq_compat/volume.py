@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from node.config.settings import ENV_PREFIX, ConfigError
 from node.runtime.rabbitmq_compat.sources import DATA_VARIABLES
 from node.storage.data_directory import StartupError, has_data
 from node.system.mounts import read_mounts
@@ -18,9 +19,7 @@ MAKE_DATA_PROGRAM = "usr/local/libexec/warren-make-data"
 """deploy/docker/make-data.c"""
 
 
-def choose_data_directory(
-    root: Path, environment: Mapping[str, str], *, may_make: bool = True
-) -> tuple[Path, list[str]]:
+def choose_data_directory(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
     """The data directory, and lines for the log."""
     own, home = root / "data", root / RABBITMQ_HOME
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
@@ -40,18 +39,21 @@ def choose_data_directory(
         notes.append(
             f"the data stay in {own}, where they are: the volume at {candidates[0].parent} is not used"
         )
-    elif may_make and data.is_relative_to(home) and not _is_owned_by_user(data):
-        _make(data, root)
     return data, notes
 
 
-def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[str]:
-    """A line for the log if a RabbitMQ has left its data here."""
+def check_rabbitmq_data(root: Path, environment: Mapping[str, str], *, may_start: bool) -> list[str]:
+    """A line for the log if a RabbitMQ has left its data here. Raises ConfigError instead unless `may_start`."""
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
     for folder in (*named, root / RABBITMQ_HOME / "mnesia"):
-        if any(
-            name == "msg_stores" or ("@" in name and not name.endswith(".pid")) for name in _names_in(folder)
-        ):
+        nodes = [folder / name for name in _names_in(folder) if "@" in name]
+        if "msg_stores" in _names_in(folder) or any(map(_has_message_stores, nodes)):
+            if not may_start:
+                raise ConfigError(
+                    f"{folder} holds data of RabbitMQ, and this node would start without its messages, queues and "
+                    "users: go back to RabbitMQ's image, and move them to a new Warren with `warren migrate` "
+                    f"(docs/migrating-from-rabbitmq.md); or set {ENV_PREFIX}IGNORE_RABBITMQ_DATA=true to begin afresh"
+                )
             note = (
                 f"{folder} holds data of RabbitMQ: its files are left alone, and its messages, queues and users "
                 "are not read (docs/migrating-from-rabbitmq.md says how to move them)"
@@ -60,8 +62,10 @@ def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[s
     return []
 
 
-def _make(data: Path, root: Path) -> None:
+def make_data_directory(data: Path, root: Path) -> None:
     """Get a folder in a mount that belongs to root or to RabbitMQ. Raises StartupError."""
+    if not data.is_relative_to(root / RABBITMQ_HOME) or _is_owned_by_user(data):
+        return
     below = data.parent.relative_to(root / RABBITMQ_HOME).parts
     has_failed = subprocess.run([root / MAKE_DATA_PROGRAM, *below], check=False).returncode != 0  # noqa: S603
     is_there = os.access(data.parent, os.F_OK)
@@ -88,6 +92,12 @@ def _is_owned_by_user(data: Path) -> bool:
         return data.stat().st_uid == os.geteuid()
     except OSError:
         return False
+
+
+def _has_message_stores(node_folder: Path) -> bool:
+    """RabbitMQ makes them at its first start. A folder that may not be read is RabbitMQ's too."""
+    is_closed = os.path.isdir(node_folder) and not os.access(node_folder, os.R_OK)
+    return is_closed or "msg_stores" in _names_in(node_folder)
 
 
 def _names_in(folder: Path) -> list[str]:

@@ -30,7 +30,7 @@ def test_default_variables_count_in_the_image_and_outside(container: Container, 
         RABBITMQ_DEFAULT_USER="shop",
         RABBITMQ_DEFAULT_PASS_FILE=str(container.write("secret", "\ufefftwo cups\r\n")),
         RABBITMQ_DEFAULT_VHOST="orders",
-        RABBITMQ_ERLANG_COOKIE="private",
+        RABBITMQ_IO_THREAD_POOL_SIZE="64",
         RABBITMQ_NODENAME="",
         RABBITMQ_PORT_5672_TCP_ADDR="10.0.0.1",
     )
@@ -39,7 +39,7 @@ def test_default_variables_count_in_the_image_and_outside(container: Container, 
         "two cups",
         "orders",
     )
-    assert config.notes == ("variables: no effect in Warren: RABBITMQ_ERLANG_COOKIE",)
+    assert config.notes == ("variables: no effect in Warren: RABBITMQ_IO_THREAD_POOL_SIZE",)
 
 
 def test_files_of_a_rabbitmq_on_the_same_machine_are_not_read(container: Container) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.config.settings import ConfigError
 from tests.runtime.rabbitmq_compat.conftest import Container
 
 HOME = "var/lib/rabbitmq"
@@ -53,10 +54,19 @@ def test_variables_name_the_place(container: Container) -> None:
     assert str(container.load(WARREN_DATA="/data").data) == "/data"
 
 
-def test_log_says_that_the_messages_of_rabbitmq_are_not_read(container: Container) -> None:
+def test_node_starts_over_the_data_of_rabbitmq_only_if_it_is_told_to(container: Container) -> None:
     container.mount(HOME)
-    assert container.load().notes == ()
     container.write(f"{HOME}/mnesia/rabbit@mq/msg_stores/0.rdq", "")
-    (note,) = container.load().notes
+    with pytest.raises(ConfigError, match=r"`warren migrate`.*WARREN_IGNORE_RABBITMQ_DATA=true"):
+        container.load()
+    assert not (container.root / HOME / "warren").exists()
+    (note,) = container.load(WARREN_IGNORE_RABBITMQ_DATA="true").notes
     assert "left alone" in note
     assert "messages, queues and users are not read" in note
+
+
+def test_node_with_data_of_its_own_starts_beside_those_of_rabbitmq(container: Container) -> None:
+    container.mount(HOME)
+    container.write(f"{HOME}/mnesia/rabbit@mq/msg_stores/0.rdq", "")
+    container.write(f"{HOME}/warren/store/data.mdb", "")
+    assert container.load().data == container.root / HOME / "warren"
