@@ -21,11 +21,14 @@ from typing import IO, Any
 SERVERS = 3
 REQUEST_BYTES_MAX = 1 << 20
 COMMAND = (sys.executable, "-P", "-m", "node")
+HOSTS_VARIABLE = "PYTEST_HOSTS_FILE"
+"""Names a JSON file with the addresses of host names. A forked program then knows no other names."""
+_READ_AFTER_THE_FORK = ("PYTEST_", "WARREN_", "RABBITMQ_", "ADDRESSES_FILE", "AWS_", "XDG_")
 
 
 def _read_at_import(environment: Mapping[str, str]) -> dict[str, str]:
     """The variables that Python or a library may have read before the fork."""
-    return {k: v for k, v in environment.items() if not k.startswith(("PYTEST_", "WARREN_", "AWS_", "XDG_"))}
+    return {k: v for k, v in environment.items() if not k.startswith(_READ_AFTER_THE_FORK)}
 
 
 _ENVIRONMENT = _read_at_import(os.environ)
@@ -168,6 +171,13 @@ def _serve() -> None:
     sys.argv[1:], sys.orig_argv[:] = arguments, [*COMMAND, *arguments]
 
 
+def _resolve_from_file(host: str) -> list[str]:
+    with open(os.environ[HOSTS_VARIABLE], encoding="utf-8") as file:
+        if addresses := json.load(file).get(host):
+            return addresses
+    raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+
+
 def _report(pid: int, reports: int) -> None:
     """Be the program's parent. Its id is not given to another process before the test has read its exit code."""
     try:
@@ -185,6 +195,7 @@ if __name__ == "__main__":
     import node.app
     import node.cli.main
     import node.protocols.amqp10.session.session
+    from cluster.transport import resolver
     from node.__main__ import main
     from node.cli.commands.registry import load_commands
 
@@ -193,4 +204,6 @@ if __name__ == "__main__":
     sys.argv[0] = node.__main__.__file__
     gc.freeze()
     _serve()
+    if HOSTS_VARIABLE in os.environ:
+        resolver.resolve = _resolve_from_file
     sys.exit(main())

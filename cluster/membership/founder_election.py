@@ -1,7 +1,8 @@
 """How blank nodes that know only a DNS name for all of them choose the one that bootstraps their cluster.
 
-In each round, a node asks all addresses that it knows. If all answer, and they are enough, their stores are its view.
-The node with the lowest store of a view is that view's candidate. It wins once all nodes of its view have that view.
+In each round, a node asks all addresses that it knows. If all answer, they are enough, and the node is among them,
+their stores are its view. The node with the lowest store is that view's candidate. It wins once all nodes of its view
+have that view.
 
 A node goes on asking each candidate that it has had, even if DNS forgets the address. So a node of the winner's view
 has no later view without the winner, and joins its cluster instead. A second winner would need a view without any
@@ -37,9 +38,9 @@ class FounderElection[Place: Hashable]:
     def count(self, ballots: Mapping[Place, Ballot | None]) -> bool:
         """Take the answers of one round, with None for a place that gave none. Returns whether this node has won."""
         answers = {place: ballot for place, ballot in ballots.items() if ballot is not None}
-        stores = sorted({self._store, *[ballot.store for ballot in answers.values()]})
+        stores = sorted({ballot.store for ballot in answers.values()})
         is_complete = len(answers) == len(ballots) and self.candidates <= answers.keys()
-        if not is_complete or len(stores) < self._electors or NO_STORE in stores:
+        if not is_complete or len(stores) < self._electors or self._store not in stores or NO_STORE in stores:
             self.view = b""
             return False
         self.view = hashlib.sha256(",".join(stores).encode()).digest()

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import docker
 import pytest
+import yaml
 from docker.models.containers import Container
 
 from integration.containers.engine import STOP_S_MAX, compose_command, new_name
@@ -52,6 +53,16 @@ class Swapped:
         subprocess.run(
             [*compose_command(), "-p", self._name, *arguments], cwd=self.place, check=True, timeout=120
         )
+
+    def ignore_data_of_rabbitmq(self, name: str) -> None:
+        file = self.place / "docker-compose.yml"
+        project = yaml.safe_load(file.read_text())
+        variables = project["services"][name].setdefault("environment", {})
+        if isinstance(variables, list):
+            variables.append("WARREN_IGNORE_RABBITMQ_DATA=true")
+        else:
+            variables["WARREN_IGNORE_RABBITMQ_DATA"] = "true"
+        file.write_text(yaml.safe_dump(project))
 
     def service(self, name: str) -> Container:
         labels = [f"com.docker.compose.project={self._name}", f"com.docker.compose.service={name}"]
@@ -140,6 +151,10 @@ def test_files_and_the_mnesia_folder_of_a_rabbitmq(swap: Callable[[str], Swapped
     mnesia = project.place / "mnesia"
     leave_data_of_rabbitmq(mnesia)
     before = files_of_rabbitmq(mnesia)
+    project.run("up", "-d", "rabbitmq")
+    assert wait_for(lambda: "warren migrate" in log(project.service("rabbitmq")), 60)
+    assert not (mnesia / "warren").exists()
+    project.ignore_data_of_rabbitmq("rabbitmq")
     broker = project.up("rabbitmq")
     with connect(broker, "billing:in-arrears", "events", 5673) as connection:
         connection.channel().queue_declare("invoices", passive=True)
@@ -154,6 +169,7 @@ def test_user_of_rabbitmq_and_a_default_user_beside_definitions(swap: Callable[[
     project = swap("legacy")
     leave_data_of_rabbitmq(project.place / "rabbitmq/mnesia")
     give_to_rabbitmq(project.place / "rabbitmq")
+    project.ignore_data_of_rabbitmq("mq")
     broker = project.up("mq")
     for login in ("admin:admin", "reports:monthly"):
         connect(broker, login).close()

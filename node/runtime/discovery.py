@@ -202,7 +202,7 @@ class Discoverer:
         if self._election is not None and not self._election.count(_ballots_in(answers)):
             return (
                 f"waits for {self._config.formation.electors} nodes to agree on the one that bootstraps the cluster "
-                f"({describe_answers(answers)}): if the cluster has fewer, say so in "
+                f"({describe_answers(answers)}): if DNS is to name fewer, say so in "
                 "cluster_formation.target_cluster_size_hint; if an address is gone for good, restart this node"
             )
         if doubtful := self._inconclusive_answers(answers):

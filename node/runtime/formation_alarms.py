@@ -17,7 +17,7 @@ def no_seeds_alarm(config: Config, roster: Roster) -> Finding | None:
     if not others or not own.issuperset(config.seeds):
         return None
     remedy = f'set seeds = "{",".join(others[:LOGGED_SEEDS_MAX])}", and restart it'
-    problem = f"{config.name} would create a second cluster if it lost its disk while no member called it:"
+    problem = f"{config.name} would create a second cluster if it lost its disk while the others were down:"
     return Finding(problem, f"remove peers, {remedy}" if config.peers else remedy)
 
 
@@ -29,6 +29,6 @@ def split_alarm(config: Config, roster: Roster) -> Finding | None:
     return Finding(
         f"this node is a broker of its own, although {config.formation.wanted_by} asks for a cluster, "
         "so its messages do not reach the clients of the other nodes:",
-        "choose one node to keep, and send all clients there; on that node, run `warren migrate --from URL` with the "
+        "if they are new, start them; otherwise choose one node to keep, and send all clients there; on that node, run `warren migrate --from URL` with the "
         "HTTP address of each other node; then stop the others, empty their data directories, and start them again",
     )

@@ -19,7 +19,6 @@ from node.runtime.rabbitmq_compat.conf_keys import DISTRIBUTION_FLAG, ConfEntry
 from node.runtime.rabbitmq_compat.cookie import NoCookieError, secret_of, take_cookie
 from node.runtime.rabbitmq_compat.keys import Keys
 from node.runtime.rabbitmq_compat.peer_discovery import (
-    SIZE_KEY,
     Layout,
     NoClusterError,
     take_layout,
@@ -71,7 +70,6 @@ class _Formation:
         self._has_short_cookie = False
 
     def translate(self) -> FormationHints:
-        size_entry = self._keys.remaining.get(SIZE_KEY)
         size = take_size(self._keys)
         if self._member_name and not self._explicit & {"name", "former_name"}:
             self._keys.put("name", self._member_name, ConfEntry("name", "", "", "the data directory"))
@@ -79,8 +77,7 @@ class _Formation:
             layout = take_layout(self._keys, os.environ, size)
             is_joinable = self._put_secret(layout)
             if layout is None or not is_joinable:
-                wanted_by = size_entry.name if size_entry and size > 1 and self._member_name else ""
-                return FormationHints(size, 0, wanted_by, self._has_short_cookie)
+                return FormationHints(size, has_short_cookie=self._has_short_cookie)
             self._put_addresses(layout)
         except NoClusterError as error:
             problem = f"{error.entry.origin} asks for a cluster, but {error}"

@@ -63,6 +63,15 @@ def take_size(keys: Keys) -> int:
 
 def take_layout(keys: Keys, environment: Mapping[str, str], size: int) -> Layout | None:
     """None: the files mean a single node. Raises NoClusterError."""
+    layout = _layout_of_backend(keys, environment, size)
+    if layout is None and size > 1:
+        raise NoClusterError(
+            next(each for each in keys.entries if each.key == SIZE_KEY), "no key names its nodes"
+        )
+    return layout
+
+
+def _layout_of_backend(keys: Keys, environment: Mapping[str, str], size: int) -> Layout | None:
     for name in _FOREIGN_VARIABLES:
         if environment.get(name):
             raise NoClusterError(ConfEntry(name, "", "", name), "Warren does not find nodes in that way")

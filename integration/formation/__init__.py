@@ -1,0 +1,1 @@
+"""Nodes with the files of a RabbitMQ cluster."""
