@@ -5,7 +5,7 @@ import contextlib
 import logging
 import os
 import signal
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
@@ -25,6 +25,7 @@ from cluster.types import METADATA_GROUP
 from node import __version__
 from node.auth.authenticator import Authenticator
 from node.auth.oauth.setup import make_sign_on
+from node.config.addresses import Address
 from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
@@ -47,6 +48,7 @@ from node.management.stats.recorder import record
 from node.management.status import CoreStatus
 from node.management.view.node import NodeView
 from node.net.listener import Listener
+from node.net.sockets import listen
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
@@ -150,14 +152,17 @@ def _lacks_memory(error: Exception) -> bool:
 
 def _open_ports(config: Config) -> list[OpenPort]:
     """The listeners, as the HTTP API reports them."""
-    addresses = {
+    listeners: dict[str, Iterable[Address] | None] = {
         "amqp": config.amqp,
-        "clustering": config.cluster,
+        "clustering": [config.cluster],
         "http": config.http,
         "amqp/ssl": config.amqps,
         "https": config.https,
-    } | {port.api_name: address for port, address in configured_ports(config)}
-    return [OpenPort(protocol, *address) for protocol, address in addresses.items() if address is not None]
+    }
+    listeners |= {port.api_name: addresses for port, addresses in configured_ports(config)}
+    return [
+        OpenPort(protocol, *each) for protocol, addresses in listeners.items() for each in addresses or ()
+    ]
 
 
 class Node:
@@ -539,7 +544,9 @@ class Node:
         if self._bootstrap.is_new or self._default_user.is_pending:
             await self._create_default_user()
         await self._http_server.start(resources.http, resources.https, resources.tls.wrap_for_http)
-        await self._metrics_server.start(resources.metrics)
+        addresses = self._config.metrics_tls if self._siblings.is_first else None
+        metrics_tls = listen(addresses, "metrics_tls") if addresses else []
+        await self._metrics_server.start(resources.metrics, metrics_tls, resources.tls.wrap_for_http)
         self._housekeeping.start(self._driver)
         self._scrubber.start()
         if self._siblings.is_supervised:

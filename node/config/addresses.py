@@ -28,6 +28,33 @@ class Address(NamedTuple):
         except ValueError:
             return False
 
+    def may_collide(self, other: Address) -> bool:
+        """Whether two listeners may need the same socket. A name may stand for any address."""
+        if self.port != other.port:
+            return False
+        try:
+            is_same_host = ipaddress.ip_address(self.host) == ipaddress.ip_address(other.host)
+        except ValueError:
+            return True
+        return is_same_host or self.is_wildcard or other.is_wildcard
+
+
+class ListenAddresses(tuple[Address, ...]):
+    """The addresses, at least one, at which a node serves one protocol. It names the first one to its tools."""
+
+    __slots__ = ()
+
+    def __str__(self) -> str:
+        return ",".join(map(str, self))
+
+    @property
+    def host(self) -> str:
+        return self[0].host
+
+    @property
+    def port(self) -> int:
+        return self[0].port
+
 
 class Member(NamedTuple):
     """One node of the cluster as the configuration lists it."""
@@ -54,6 +81,15 @@ def parse_addresses(value: object) -> tuple[Address, ...]:
     """Read `host:port,host:port`, or a list of such items. Raises ValueError with the reason."""
     items = value if isinstance(value, list | tuple) else str(value).split(",")
     return tuple(dict.fromkeys(parse_address(item) for item in items if str(item).strip()))
+
+
+def parse_listen_addresses(value: object) -> ListenAddresses:
+    """As `parse_addresses`, but without those that a wildcard on the same port covers. Raises ValueError."""
+    addresses = (value,) if isinstance(value, Address) else parse_addresses(value)
+    if not addresses:
+        raise ValueError(f"{value!r} is not host:port")
+    wildcards = {each.port: each for each in reversed(addresses) if each.is_wildcard}
+    return ListenAddresses(dict.fromkeys(wildcards.get(each.port, each) for each in addresses))
 
 
 def parse_networks(value: object) -> tuple[Network, ...]:

@@ -62,6 +62,8 @@ def _read_term(words: deque[str], depth: int) -> Term:
         return Binary(_unquoted(parts[0]) if parts else "")
     if len(word) == 1 and not word.isalnum():
         raise ValueError(f"{word!r} stands where a value is expected")
+    if word[0].isdigit():
+        return Atom(word.replace("_", ""))  # such as 1_800_000
     return _unquoted(word) if word[0] == '"' else Atom(_unquoted(word))
 
 

@@ -15,6 +15,7 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    PlainValidator,
     PrivateAttr,
     ValidationInfo,
     field_validator,
@@ -25,10 +26,12 @@ from cluster.timeouts import ELECTION_TIMEOUT_MS, SESSION_GRACE_MS, SESSION_GRAC
 from node.config.addresses import (
     NAME_PATTERN,
     Address,
+    ListenAddresses,
     Member,
     Network,
     parse_address,
     parse_addresses,
+    parse_listen_addresses,
     parse_networks,
     parse_peers,
 )
@@ -50,6 +53,8 @@ from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
 ENV_PREFIX = "WARREN_"
 PROCESSES_MAX = 16
+MESSAGE_SIZE_BYTES_MAX = 128 << 20
+CONSUMER_TIMEOUT_MS_MAX = 100 * 365 * 86_400_000
 SECRET_CHARACTERS_MIN = 16
 """One observed handshake allows an offline dictionary attack on the cluster secret, so it must not be a word."""
 
@@ -65,6 +70,10 @@ def _parse_optional_address(value: object) -> Address | None:
     return None if value in (None, "") else parse_address(value)
 
 
+def _parse_optional_listen_addresses(value: object) -> ListenAddresses | None:
+    return None if value in (None, "", []) else parse_listen_addresses(value)
+
+
 def _parse_table(value: object) -> object:
     """Read a table from a JSON object as variables and flags write it; leave a table of the file as it is."""
     if not isinstance(value, str):
@@ -78,6 +87,8 @@ def _parse_table(value: object) -> object:
 AddressField = Annotated[Address, BeforeValidator(parse_address)]
 OptionalAddressField = Annotated[Address | None, BeforeValidator(_parse_optional_address)]
 AddressesField = Annotated[tuple[Address, ...], BeforeValidator(parse_addresses)]
+ListenField = Annotated[ListenAddresses, PlainValidator(parse_listen_addresses)]
+OptionalListenField = Annotated[ListenAddresses | None, PlainValidator(_parse_optional_listen_addresses)]
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], BeforeValidator(parse_peers)]
 NamesField = Annotated[tuple[str, ...], BeforeValidator(_split_commas)]
@@ -105,52 +116,61 @@ class Config(BaseModel):
     ignore_rabbitmq_data: bool = Field(
         False, description="in the image: start empty although the volume holds the data of a RabbitMQ"
     )
-    amqp: AddressField = Field(Address("127.0.0.1", 5672), description="address for AMQP clients, host:port")
-    http: AddressField = Field(
-        Address("127.0.0.1", 15672), description="address for status, health and metrics, host:port"
+    amqp: ListenField = Field(
+        parse_listen_addresses("127.0.0.1:5672"),
+        description="address for AMQP clients, host:port; it and the other addresses for clients, HTTP and metrics "
+        "may be lists: host:port,host:port",
     )
-    amqps: OptionalAddressField = Field(
+    http: ListenField = Field(
+        parse_listen_addresses("127.0.0.1:15672"),
+        description="address for status, health and metrics, host:port",
+    )
+    amqps: OptionalListenField = Field(
         None, description="address for AMQP clients with TLS, host:port, usually with port 5671"
     )
-    https: OptionalAddressField = Field(
+    https: OptionalListenField = Field(
         None, description="address for HTTP with TLS, host:port, usually with port 15671"
     )
-    mqtt: OptionalAddressField = Field(
+    mqtt: OptionalListenField = Field(
         None, description="address for MQTT clients, host:port, usually with port 1883"
     )
-    mqtts: OptionalAddressField = Field(
+    mqtts: OptionalListenField = Field(
         None, description="address for MQTT clients with TLS, host:port, usually with port 8883"
     )
-    web_mqtt: OptionalAddressField = Field(
+    web_mqtt: OptionalListenField = Field(
         None, description="address for MQTT over WebSocket, host:port, usually with port 15675"
     )
-    web_mqtts: OptionalAddressField = Field(
+    web_mqtts: OptionalListenField = Field(
         None, description="address for MQTT over WebSocket with TLS, host:port, usually with port 15676"
     )
-    stomp: OptionalAddressField = Field(
+    stomp: OptionalListenField = Field(
         None, description="address for STOMP clients, host:port, usually with port 61613"
     )
-    stomps: OptionalAddressField = Field(
+    stomps: OptionalListenField = Field(
         None, description="address for STOMP clients with TLS, host:port, usually with port 61614"
     )
-    web_stomp: OptionalAddressField = Field(
+    web_stomp: OptionalListenField = Field(
         None, description="address for STOMP over WebSocket, host:port, usually with port 15674"
     )
-    web_stomps: OptionalAddressField = Field(
+    web_stomps: OptionalListenField = Field(
         None, description="address for STOMP over WebSocket with TLS, host:port, usually with port 15673"
     )
-    stream: OptionalAddressField = Field(
+    stream: OptionalListenField = Field(
         None, description="address for RabbitMQ's stream protocol, host:port, usually with port 5552"
     )
-    streams: OptionalAddressField = Field(
+    streams: OptionalListenField = Field(
         None, description="address for RabbitMQ's stream protocol with TLS, host:port, usually with port 5551"
     )
-    metrics: OptionalAddressField = Field(
+    metrics: OptionalListenField = Field(
         None,
         description="address that serves metrics for Prometheus and nothing else, usually with port 15692",
     )
+    metrics_tls: OptionalListenField = Field(
+        None, description="address that serves the same metrics with TLS, usually with port 15691"
+    )
     metrics_per_object: bool = Field(
-        False, description="at that address, /metrics has a series for each queue, as /metrics/per-object has"
+        False,
+        description="at these addresses, /metrics has a series for each queue, as /metrics/per-object has",
     )
     cluster: AddressField = Field(
         Address("127.0.0.1", 7672), description="address for the other nodes, host:port"
@@ -570,7 +590,7 @@ class Config(BaseModel):
         131072, ge=4096, description="largest AMQP frame that the node offers to clients"
     )
     message_size_bytes_max: SizeField = Field(
-        16 << 20, ge=1, le=128 << 20, description="largest body of a message"
+        16 << 20, ge=1, le=MESSAGE_SIZE_BYTES_MAX, description="largest body of a message"
     )
     channels_max: int = Field(2047, ge=1, le=65535, description="largest number of channels on a connection")
     connections_max: int = Field(
@@ -590,6 +610,13 @@ class Config(BaseModel):
     )
     default_prefetch_global: bool = Field(
         False, description="default_prefetch also limits the consumers of a channel together"
+    )
+    consumer_timeout_ms: MillisecondsField = Field(
+        0,
+        ge=0,
+        le=CONSUMER_TIMEOUT_MS_MAX,
+        description="milliseconds for which a consumer on this node may hold a message, unless the consumer, its "
+        "queue or a policy has a timeout; 0: no limit",
     )
 
     mqtt_anonymous_user: str = Field(
@@ -869,10 +896,11 @@ class Config(BaseModel):
                     raise ValueError(
                         f"{name}: is missing, and {one} and {other} need it; `warren certs` makes one for tests"
                     )
-            if self.streams and getattr(self, name) is None:
-                raise ValueError(
-                    f"{name}: is missing, and streams needs it; `warren certs` makes one for tests"
-                )
+            for one in ("streams", "metrics_tls"):
+                if getattr(self, one) and getattr(self, name) is None:
+                    raise ValueError(
+                        f"{name}: is missing, and {one} needs it; `warren certs` makes one for tests"
+                    )
         if self.tls_client_certificate == "required" and self.tls_ca_file is None:
             raise ValueError("tls_ca_file: is missing, and tls_client_certificate = required needs it")
         for name in ("amqp10_certificate_login", "mqtt_certificate_login", "stomp_certificate_login"):

@@ -7,9 +7,10 @@ import select
 import socket
 import sys
 import termios
+from contextlib import ExitStack
 from typing import Any
 
-from node.config.addresses import Address
+from node.config.addresses import Address, ListenAddresses
 from node.fatal_errors import describe
 from node.net.buffers.kernel import begin_small
 from node.storage.data_directory import StartupError
@@ -21,7 +22,7 @@ _SIOCOUTQNSD = 0x894B
 _BindAddress = tuple[int, tuple[Any, ...]]
 
 
-def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[socket.socket]:
+def listen(where: Address | ListenAddresses, purpose: str, *, is_shared: bool = False) -> list[socket.socket]:
     """Bind a port for a server that will listen on it later. Claiming all ports first keeps a node from half starting.
 
     There is a socket for each address of the host: `localhost` leads some clients to ::1 first. Until the server
@@ -37,6 +38,20 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
     Raises:
         StartupError: the port is in use, or the host is not ours.
     """
+    sockets: list[socket.socket] = []
+    with ExitStack() as opened:
+        for address in [where] if isinstance(where, Address) else where:
+            for bound in _bind_address(address, purpose, is_shared=is_shared):
+                # A name and an IP address may mean the same. Both can be bound, but only one could listen.
+                if any(each.getsockname() == bound.getsockname() for each in sockets):
+                    bound.close()
+                else:
+                    sockets.append(opened.enter_context(bound))
+        opened.pop_all()
+    return sockets
+
+
+def _bind_address(address: Address, purpose: str, *, is_shared: bool) -> list[socket.socket]:
     named = resolve(address, purpose)
     sockets: list[socket.socket] = []
     missing: OSError | None = None

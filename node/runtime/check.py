@@ -16,7 +16,7 @@ from node.net.sockets import resolve
 from node.runtime.load_definitions import DefinitionsFile
 from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.processes.supervisor import needs_supervisor, process_numbers
-from node.runtime.protocols import configured_ports
+from node.runtime.protocols import all_listeners
 from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import read_inputs
 from node.storage.data_directory import has_data, inspect_directory
@@ -76,15 +76,16 @@ def _check_listeners(config: Config) -> None:
     listeners = [(setting, address, resolve(address, setting)) for setting, address in _listeners(config)]
     for (setting, one, own), (other_setting, other, others) in combinations(listeners, 2):
         is_anywhere = one.is_wildcard or other.is_wildcard
-        if one.port == other.port and (is_anywhere or not set(own).isdisjoint(others)):
+        if (
+            setting != other_setting
+            and one.port == other.port
+            and (is_anywhere or not set(own).isdisjoint(others))
+        ):
             raise ConfigError(f"{setting} and {other_setting} have the same port, {one.port}: change one")
 
 
 def _listeners(config: Config) -> Iterator[tuple[str, Address]]:
-    yield from ((port.setting, address) for port, address in configured_ports(config))
-    for setting in ("http", "https", "metrics"):
-        if address := getattr(config, setting):
-            yield setting, address
+    yield from all_listeners(config)
     if needs_supervisor(config):
         numbers = process_numbers(config)
         check_shares(config, numbers[-1])

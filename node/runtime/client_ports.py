@@ -69,10 +69,12 @@ class ClientPorts:
         added: dict[ClientPort, list[socket.socket]] = {}
         with ExitStack() as sockets:
             for port in [port for port in wanted if port not in self._sessions]:
-                if [address.port for address in wanted.values()].count(wanted[port].port) > 1:
-                    raise StartupError(
-                        f"cannot listen on {wanted[port]} ({port.setting}): another listener has that port"
-                    )
+                others = [address for each in wanted if each != port for address in wanted[each]]
+                for address in wanted[port]:
+                    if any(map(address.may_collide, others)):
+                        raise StartupError(
+                            f"cannot listen on {address} ({port.setting}): another listener has that port"
+                        )
                 bound = listen(wanted[port], port.setting, is_shared=is_shared)
                 added[port] = [sockets.enter_context(each) for each in bound]
             if any(port.has_tls for port in added):

@@ -37,7 +37,7 @@ def load_error(file: Path | None, flags: dict[str, str]) -> str:
 
 def test_defaults_are_a_node_that_is_alone() -> None:
     config = load(None, {})
-    assert config.amqp == Address("127.0.0.1", 5672)
+    assert config.amqp == (Address("127.0.0.1", 5672),)
     assert [("n1", Address("127.0.0.1", 7672))] == list(config.members)
     assert config.may_bootstrap
     assert config.message_size_bytes_max == 16 << 20

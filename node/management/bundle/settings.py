@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from pydantic.fields import FieldInfo
 
 from node.broker.metadata.audit.facts import HIDDEN
-from node.config.addresses import Address
+from node.config.addresses import Address, ListenAddresses
 from node.config.settings import SECRETS, Config
 
 SHOWN: Final = frozenset({
@@ -34,7 +34,11 @@ def shown_settings(config: Config) -> dict[str, Any]:
 def _shown(name: str, value: object, field: FieldInfo) -> Any:
     if not value or isinstance(value, int):
         return value
-    if name in SHOWN or isinstance(value, Path | Address) or get_origin(field.annotation) is Literal:
+    if (
+        name in SHOWN
+        or isinstance(value, Path | Address | ListenAddresses)
+        or get_origin(field.annotation) is Literal
+    ):
         return _as_json(value)
     if value == field.default and name not in SECRETS:
         return _as_json(value)
@@ -44,7 +48,7 @@ def _shown(name: str, value: object, field: FieldInfo) -> Any:
 
 
 def _as_json(value: object) -> Any:
-    if isinstance(value, tuple) and not isinstance(value, Address):
+    if isinstance(value, tuple) and not isinstance(value, Address | ListenAddresses):
         return list(map(_as_json, value))
     return value if isinstance(value, int | dict | None) else str(value)
 

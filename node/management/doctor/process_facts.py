@@ -73,7 +73,7 @@ class ProcessFacts(NamedTuple):
 
 async def answer_checkup(managed: ManagedNode, query: Checkup) -> AsyncIterator[list[Any]]:
     config = managed.config()
-    plain = {name: address for name in PLAIN_PORTS if (address := getattr(config, name))}
+    plain = {name: addresses for name in PLAIN_PORTS if (addresses := getattr(config, name))}
     has_mqtt = any((config.mqtt, config.mqtts, config.web_mqtt, config.web_mqtts))
     yield [
         ProcessFacts(
@@ -86,7 +86,7 @@ async def answer_checkup(managed: ManagedNode, query: Checkup) -> AsyncIterator[
             has_local_proxy=any(each.is_loopback for each in config.proxy_protocol_from),
             unused=False,
             without_tls=[name for name in plain if not getattr(config, f"{name}s")],
-            exposed=[name for name, address in plain.items() if not _is_local(address)],
+            exposed=[name for name, addresses in plain.items() if not all(map(_is_local, addresses))],
             has_cluster_tls=config.cluster_certificate_file is not None,
             secret_flags=secret_flags(_command_line(managed.status.status().pid)),
             links_anywhere=config.link_targets == (ANYWHERE,),

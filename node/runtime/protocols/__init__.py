@@ -9,7 +9,7 @@ module imports its protocol lazily.
 from collections.abc import Iterator
 from typing import Final
 
-from node.config.addresses import Address
+from node.config.addresses import Address, ListenAddresses
 from node.config.settings import Config
 from node.runtime.protocols.amqp091 import AMQP
 from node.runtime.protocols.amqp10 import AMQP10
@@ -56,7 +56,13 @@ def services_of(config: Config, core: NodeCore) -> list[Service]:
     return [service for protocol in PROTOCOLS.values() for service in protocol.services(config, core)]
 
 
-def configured_ports(config: Config) -> Iterator[tuple[ClientPort, Address]]:
+def configured_ports(config: Config) -> Iterator[tuple[ClientPort, ListenAddresses]]:
     for port in client_ports():
-        if (address := getattr(config, port.setting)) is not None:
-            yield port, address
+        if (addresses := getattr(config, port.setting)) is not None:
+            yield port, addresses
+
+
+def all_listeners(config: Config) -> list[tuple[str, Address]]:
+    """Each address for clients and operators, with its setting."""
+    settings = (*(port.setting for port in client_ports()), "http", "https", "metrics", "metrics_tls")
+    return [(setting, address) for setting in settings for address in getattr(config, setting) or ()]

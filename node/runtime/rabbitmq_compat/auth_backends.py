@@ -15,6 +15,7 @@ from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys
 
+TIMEOUT_MS_MIN: Final = 100
 TIMEOUT_MS_MAX: Final = 60_000
 NO_LDAP_RULE_TEXT: Final = (
     "nothing says what the users of the LDAP directory may do: set auth_ldap.queries.vhost_access or "
@@ -64,7 +65,7 @@ class BackendTranslator:
 
     def __init__(self, keys: Keys, unusable: Mapping[str, str]) -> None:
         self._keys, self._unusable = keys, unusable
-        self._timeouts_ms: list[int] = []
+        self._timeout: tuple[int, ConfEntry] | None = None
 
     def translate(self, entries: list[ConfEntry]) -> set[str]:
         """`entries` are those of `auth_backends`. Returns the backends in use. Raises UnusableBackend."""
@@ -215,8 +216,15 @@ class BackendTranslator:
             return
         if entry.value != "infinity" and not re.fullmatch(r"[0-9]{1,20}", entry.value):
             raise ConfigError(f"{entry.origin}: must be a number of milliseconds")
-        self._timeouts_ms.append(TIMEOUT_MS_MAX if entry.value == "infinity" else int(entry.value))
-        self._keys.put("auth_timeout_ms", min(max(*self._timeouts_ms, 100), TIMEOUT_MS_MAX), entry)
+        wanted_ms = None if entry.value == "infinity" else int(entry.value)
+        longest = self._keys.within(wanted_ms, entry, least=TIMEOUT_MS_MIN, most=TIMEOUT_MS_MAX), entry
+        if self._timeout is not None and self._timeout[0] != longest[0]:
+            (_, shorter), longest = sorted([self._timeout, longest])
+            self._keys.notes.append(
+                f"{shorter.origin} has no effect: all servers have the longer time of {longest[1].name}"
+            )
+        self._timeout = longest
+        self._keys.put("auth_timeout_ms", *longest)
 
 
 def _authn_authz_pair(entries: list[ConfEntry], key: str) -> tuple[str, str]:

@@ -82,6 +82,10 @@ _ERLANG_KEYS = {
     "rabbitmq_management.load_definitions": "management.load_definitions",
     "rabbitmq_management.disable_basic_auth": "management.disable_basic_auth",
     "rabbitmq_prometheus.return_per_object_metrics": "prometheus.return_per_object_metrics",
+    "rabbitmq_management.tcp_listeners": "management.listeners.tcp",
+    "rabbitmq_management.ssl_listeners": "management.listeners.ssl",
+    "rabbitmq_prometheus.tcp_listeners": "prometheus.listeners.tcp",
+    "rabbitmq_prometheus.ssl_listeners": "prometheus.listeners.ssl",
     "rabbitmq_mqtt.tcp_listeners": "mqtt.listeners.tcp",
     "rabbitmq_mqtt.ssl_listeners": "mqtt.listeners.ssl",
     "rabbitmq_stomp.tcp_listeners": "stomp.listeners.tcp",
@@ -103,6 +107,7 @@ _CONF_PREFIX_BY_ERLANG_PREFIX = {
     "rabbitmq_management.tcp_config.": "management.tcp.",
     "rabbitmq_management.ssl_config.": "management.ssl.",
     "rabbitmq_prometheus.tcp_config.": "prometheus.tcp.",
+    "rabbitmq_prometheus.ssl_config.ssl_opts.": "prometheus.ssl.",
     "rabbitmq_prometheus.ssl_config.": "prometheus.ssl.",
     "rabbitmq_mqtt.retained_message_store_max_": "mqtt.retained_message_store.max_",
     "rabbitmq_mqtt.": "mqtt.",
@@ -271,7 +276,7 @@ def _list_entries(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | N
     if key in ("auth_ldap.dn_lookup_bind", "auth_ldap.other_bind"):
         texts = [each if isinstance(each, str) else "encrypted:" for each in items]
         return list(zip((".user_dn", ".password"), texts, strict=False))
-    if key.startswith(("listeners.", "mqtt.listeners.", "stomp.listeners.", "stream.listeners.")):
+    if key.endswith(("listeners.tcp", "listeners.ssl")):
         return [
             (at, each if isinstance(each, str) else ":".join(map(_host_text, each))) for at, each in numbered
         ]

@@ -10,7 +10,7 @@ from node.auth.local_login import LocalLogin
 from node.config.addresses import Address
 from node.config.settings import Config, ConfigError
 from node.config.textfile import TextError, read_text
-from node.runtime.protocols import client_ports
+from node.runtime.protocols import all_listeners
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.system.file_modes import make_public
 from node.system.local_secret import addresses_file, renew_secret
@@ -38,14 +38,13 @@ def publish_addresses(config: Config, root: Path = Path("/")) -> None:
 
 def write_addresses(config: Config, root: Path = Path("/")) -> None:
     with contextlib.suppress(OSError):
-        named = " ".join(f"{setting}={address}" for setting, address in listeners(config).items())
-        _replace(addresses_file(root), f"{config.http} {named}\n{config.data.absolute()}\n")
+        named = " ".join(f"{setting}={address}" for setting, address in all_listeners(config))
+        _replace(addresses_file(root), f"{config.http[0]} {named}\n{config.data.absolute()}\n")
 
 
 def listeners(config: Config) -> dict[str, Address]:
-    """The open ports for clients and operators, by setting."""
-    settings = ("http", "https", "metrics", *(port.setting for port in client_ports()))
-    return {setting: address for setting in settings if (address := getattr(config, setting))}
+    """The first address of each open port for clients and operators, by setting."""
+    return dict(reversed(all_listeners(config)))
 
 
 def local_login(config: Config, node_data: Path | None) -> LocalLogin | None:
@@ -56,9 +55,9 @@ def local_login(config: Config, node_data: Path | None) -> LocalLogin | None:
 def log_startup_complete(config: Config) -> None:
     """Write the lines of RabbitMQ's log that Testcontainers and many scripts wait for."""
     if is_image():
-        if config.amqps is not None:
-            host = "[::]" if config.amqps.host in ("0.0.0.0", "::") else config.amqps.host  # noqa: S104
-            logger.info("started TLS (SSL) listener on %s:%d", host, config.amqps.port)
+        for address in config.amqps or ():
+            host = "[::]" if address.is_wildcard else address.host
+            logger.info("started TLS (SSL) listener on %s:%d", host, address.port)
         logger.info("Server startup complete")
 
 

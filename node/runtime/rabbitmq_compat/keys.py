@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
+from node.config.rabbitmq_plugins import PLUGINS_BY_PROTOCOL
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 
@@ -34,13 +35,36 @@ class Keys:
         self.signing_keys: list[ConfEntry] = []
         self.unused: list[ConfEntry] = []
         self.notes: list[str] = []
+        self._chosen: dict[str, Setting] = {}
+
+    def plugin_of(self, protocol: str) -> ConfEntry | None:
+        """An enabled plugin that brings this protocol."""
+        return next(
+            (self.plugins[name] for name in PLUGINS_BY_PROTOCOL[protocol] if name in self.plugins), None
+        )
 
     def put(self, setting: str, value: object, entry: ConfEntry) -> None:
         self.settings[setting] = Setting(str(value), entry)
 
+    def put_alternative(self, setting: str, value: object, entry: ConfEntry) -> None:
+        """For one of several keys with the same meaning. The last call counts, and the log names the others."""
+        if (former := self._chosen.get(setting)) and former.value != str(value):
+            self.notes.append(f"{former.entry.origin} has no effect: {entry.origin} goes first")
+        self.put(setting, value, entry)
+        self._chosen[setting] = self.settings[setting]
+
+    def within(self, value: int | None, entry: ConfEntry, *, least: int = 0, most: int) -> int:
+        """The nearest number that Warren allows. The log names the entry if that is another one. None: no limit."""
+        if value is None or value > most:
+            self.notes.append(f"{entry.origin} is lowered to {most}, the most that Warren allows")
+            return most
+        if value < least:
+            self.notes.append(f"{entry.origin} is raised to {least}, the least that Warren allows")
+        return max(value, least)
+
     def copy(self, key: str, setting: str) -> None:
         if entry := self.remaining.pop(key, None):
-            self.put(setting, entry.value, entry)
+            self.put_alternative(setting, entry.value, entry)
 
     def take(self, pattern: str) -> list[ConfEntry]:
         """Take the entries whose keys match, in the order of their numbers."""

@@ -52,7 +52,6 @@ _ADVICE_BY_PATTERN: Final = {
         r"|event_exchange\.runtime_parameters\.include_value=false"
     ): "Warren has no setting for it",
     r"consumer_disconnected_timeout=": "set the policy key consumer-disconnected-timeout",
-    r"consumer_timeout=\d": "set the policy key consumer-timeout",
     r"auth_oauth2\.(.+\.)?scope_pattern_syntax=regex": (
         "a * in a scope matches any text, so a regular expression may allow more or less than it should: "
         "write the scopes with wildcards"

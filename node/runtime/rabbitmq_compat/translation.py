@@ -9,17 +9,18 @@ import re
 from collections.abc import Iterable, Mapping
 from urllib.parse import urlencode
 
+from node.config.model import CONSUMER_TIMEOUT_MS_MAX, MESSAGE_SIZE_BYTES_MAX
 from node.config.origins import parse_origins
-from node.config.rabbitmq_plugins import PLUGIN_PORTS, PLUGINS_BY_PROTOCOL, WEB_PLUGIN_PORTS
+from node.config.rabbitmq_plugins import WEB_PLUGIN_PORTS
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.auth_backends import BackendTranslator
-from node.runtime.rabbitmq_compat.conf_keys import NODE_IP_VARIABLE, ConfEntry, parse_size
+from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, parse_size
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
+from node.runtime.rabbitmq_compat.listeners import translate_listeners
 from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, check_restrictions, unsupported_key_error
 from node.runtime.rabbitmq_compat.sign_on import SIGN_ON, translate_sign_on
 from node.runtime.rabbitmq_compat.thresholds import translate_thresholds
 
-_ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
 _DIRECTLY_MAPPED_KEYS = {
     "default_user": "default_user",
     "default_pass": "default_password",
@@ -35,10 +36,9 @@ _DIRECTLY_MAPPED_KEYS = {
 _LIMIT_KEYS = {
     "channel_max": ("channels_max", 65535),
     "connection_max": ("connections_max", 1 << 31),
-    "max_message_size": ("message_size_bytes_max", 128 << 20),
     "frame_max": ("frame_size_bytes_max", 128 << 20),
 }
-"""Each with its setting and the largest value of that. RabbitMQ writes no limit as 0 or `infinity`."""
+"""Each with its setting and the largest value of that, which is as good as no limit: 0 or `infinity` in RabbitMQ."""
 _RENAMED_KEYS = {"max_channels_per_connection": "channel_max", "max_connections": "connection_max"}
 """The names since RabbitMQ 4.3.1, each with the older one, which is also that in advanced.config."""
 _RETAINED_LIMIT_KEYS = {
@@ -59,7 +59,10 @@ _STOMP_LOGIN_KEYS = {
     "stomp.default_pass": "stomp_anonymous_password",
 }
 _TLS_PREFIXES = ("ssl_options", r"management\.ssl", r"management\.listener\.ssl_opts", r"web_mqtt\.ssl")
+_TLS_PREFIX_BY_PORT = {"web_stomps": r"web_stomp\.ssl", "metrics_tls": r"prometheus\.ssl"}
+"""These count only if their port is open."""
 _EXPIRY_S_MAX = 0xFFFF_FFFF
+_MQTT_PACKET_BYTES_MIN = 1 << 10
 _MQTT_WINDOW_MAX = 2048
 _OAUTH_KEYS = {
     "resource_server_id": "oauth_resource_server_id",
@@ -77,7 +80,7 @@ _DEFAULT_BEHAVIOUR_PATTERN = re.compile(
     r"|default_permissions\.(configure|read|write)=\.\*|definitions\.import_backend=local(_filesystem)?"
     r"|definitions\.skip_if_unchanged=true"
     r"|auth_mechanisms\.\d+=(PLAIN|AMQPLAIN|EXTERNAL)|anonymous_login_user=none"
-    r"|listeners\.ssl=none|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
+    r"|ssl_options\.fail_if_no_peer_cert=false|log\.console\.formatter=plaintext"
     r"|mqtt\.exchange=amq\.topic|mqtt\.(ssl_cert_login|sparkplug)=false|mqtt\.listeners\.ssl=none"
     r"|web_mqtt\.ws_path=/.*|(web_)?mqtt\.proxy_protocol=false|mqtt\.disconnect_on_unauthorized=true"
     r"|stomp\.default_topic_exchange=amq\.topic|stomp\.(ssl_cert_login|implicit_connect|hide_server_info)=false"
@@ -106,21 +109,19 @@ def translate(
             f"{password.entry.origin}: Warren cannot decrypt it: set RABBITMQ_DEFAULT_PASS_FILE"
         )
     _limits(keys)
-    _prefetch(keys)
+    _consumers(keys)
     translate_thresholds(keys, processes)
-    _listeners(keys)
-    for protocol in PLUGIN_PORTS:
-        _plugin_listeners(keys, protocol)
-    for web in WEB_PLUGIN_PORTS:
-        _web_listeners(keys, web)
+    translate_listeners(keys)
+    if entry := keys.take_value("prometheus.return_per_object_metrics", "true"):
+        keys.put("metrics_per_object", "true", entry)
     _tls(keys)
-    if _plugin_of(keys, "mqtt"):
+    if keys.plugin_of("mqtt"):
         _mqtt_logins(keys)
         _mqtt_limits(keys)
         _web_mqtt_origins(keys)
-    if _plugin_of(keys, "stomp"):
+    if keys.plugin_of("stomp"):
         _stomp(keys)
-    if _plugin_of(keys, "stream"):
+    if keys.plugin_of("stream"):
         _stream(keys)
     _loopback_users(keys)
     _oauth(keys)
@@ -147,119 +148,34 @@ def _limits(keys: Keys) -> None:
                 keys.notes.append(f"{first.origin} has no effect: {later[0].name} sets the same limit later")
     for key, (setting, maximum) in _LIMIT_KEYS.items():
         if entry := keys.remaining.pop(key, None):
-            value = 0 if entry.value == "infinity" else parse_size(entry)
-            keys.put(setting, min(value or maximum, maximum), entry)
+            keys.put(setting, keys.within(_limit_of(entry) or maximum, entry, most=maximum), entry)
+    if entry := keys.remaining.pop("max_message_size", None):
+        size_bytes = keys.within(_limit_of(entry), entry, most=MESSAGE_SIZE_BYTES_MAX)
+        keys.put("message_size_bytes_max", size_bytes, entry)
     if entry := keys.take_count("ranch_connection_max"):
         other = keys.settings.get("connections_max")
         if 0 < int(entry.value) < (int(other.value) if other else 1 << 31):
             keys.put("connections_max", entry.value, entry)
 
 
-def _prefetch(keys: Keys) -> None:
+def _limit_of(entry: ConfEntry) -> int | None:
+    """None: no limit."""
+    return None if entry.value == "infinity" else parse_size(entry) or None
+
+
+def _consumers(keys: Keys) -> None:
+    for off in ("undefined", "false", "infinity"):  # as by default
+        keys.take_value("consumer_timeout", off)
+    if entry := keys.take_count("consumer_timeout"):
+        keys.put(
+            "consumer_timeout_ms", keys.within(int(entry.value), entry, most=CONSUMER_TIMEOUT_MS_MAX), entry
+        )
+    elif entry := keys.remaining.pop("consumer_timeout", None):
+        keys.notes.append(f"{entry.origin} is not enforced: it must be a whole number of milliseconds")
     if entry := keys.take_count("default_consumer_prefetch"):
-        keys.put("default_prefetch", min(int(entry.value), 65535), entry)
+        keys.put("default_prefetch", keys.within(int(entry.value), entry, most=65535), entry)
         if shared := keys.take_value("default_consumer_prefetch.global", "true"):
             keys.put("default_prefetch_global", "true", shared)
-
-
-def _listeners(keys: Keys) -> None:
-    if entry := keys.take_none("listeners.tcp"):
-        keys.put("amqp", "127.0.0.1:5672", entry)  # a node always has this port
-    _put_listener(keys, "amqp", keys.take(r"listeners\.tcp\..+"))
-    _put_address(keys, "amqp", None, keys.remaining.pop(NODE_IP_VARIABLE, None), 5672)
-    _put_listener(keys, "amqps", keys.take(r"listeners\.ssl\..+"))
-    _management_listeners(keys)
-    _port_and_ip(keys, "metrics", "prometheus.tcp", 15692)
-    closing = keys.take_none("prometheus.tcp.listener") or keys.remaining.get("prometheus.ssl.port")
-    if closing is not None and (closing.value == "none" or "metrics" not in keys.settings):
-        keys.put("metrics", "127.0.0.1:15692", closing)  # it has no TLS
-    if entry := keys.take_value("prometheus.return_per_object_metrics", "true"):
-        keys.put("metrics_per_object", "true", entry)
-    if entry := keys.take_flag("proxy_protocol"):
-        keys.put("proxy_protocol_from", "0.0.0.0/0,::/0", entry)
-
-
-def _management_listeners(keys: Keys) -> None:
-    _port_and_ip(keys, "http", "management.tcp", 15672)
-    if tls := keys.take_flag("management.listener.ssl"):
-        keys.put("https", f"{_ALL_INTERFACES}:15672", tls)
-    _port_and_ip(keys, "https" if tls else "http", "management.listener", 15672)
-    if "management.ssl.port" in keys.remaining or tls:
-        _port_and_ip(keys, "https", "management.ssl", 15671)
-    elif (host := keys.remaining.get("management.ssl.ip")) and "http" not in keys.settings:
-        raise unsupported_key_error(host, "management.ssl.port is missing")
-    if (https := keys.settings.get("https")) and "http" not in keys.settings:
-        # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
-        keys.put("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
-
-
-def _port_and_ip(keys: Keys, setting: str, prefix: str, default_port: int) -> None:
-    port, host = keys.remaining.pop(f"{prefix}.port", None), keys.remaining.pop(f"{prefix}.ip", None)
-    _put_address(keys, setting, port, host, default_port)
-
-
-def _put_address(
-    keys: Keys, setting: str, port: ConfEntry | None, host: ConfEntry | None, default_port: int
-) -> None:
-    """What is not named stays as another key has set it, so a port never undoes an address."""
-    if entry := port or host:
-        known = keys.settings.get(setting)
-        old_host, _, old_port = (known.value if known else f"{_ALL_INTERFACES}:{default_port}").rpartition(
-            ":"
-        )
-        keys.put(setting, f"{host.value if host else old_host}:{port.value if port else old_port}", entry)
-
-
-def _put_listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
-    """A node has one address for each protocol. That of a variable goes first, then that for all interfaces."""
-    if entries:
-        first, *others = sorted(
-            entries, key=lambda entry: (bool(entry.source), ":" in entry.value, "/" in entry.value)
-        )
-        if first.value.startswith("unix:") and "/" in first.value:
-            raise ConfigError(
-                f"{first.origin}: Warren has no Unix sockets: add a listener such as 127.0.0.1:PORT"
-            )
-        keys.put(setting, first.value if ":" in first.value else f"{_ALL_INTERFACES}:{first.value}", first)
-        keys.unused += others
-
-
-def _plugin_of(keys: Keys, protocol: str) -> ConfEntry | None:
-    return next((keys.plugins[name] for name in PLUGINS_BY_PROTOCOL[protocol] if name in keys.plugins), None)
-
-
-def _plugin_listeners(keys: Keys, protocol: str) -> None:
-    """The keys count only with their plugin."""
-    if plugin := _plugin_of(keys, protocol):
-        if not keys.take_none(f"{protocol}.listeners.tcp"):
-            keys.put(protocol, f"{_ALL_INTERFACES}:{PLUGIN_PORTS[protocol]}", plugin)
-        _put_listener(keys, protocol, keys.take(rf"{protocol}\.listeners\.tcp\..+"))
-        _put_listener(keys, f"{protocol}s", keys.take(rf"{protocol}\.listeners\.ssl\..+"))
-        _check_proxy_protocol(keys, protocol, plugin)
-
-
-def _web_listeners(keys: Keys, web: str) -> None:
-    web_port, web_tls_port = WEB_PLUGIN_PORTS[web]
-    if plugin := keys.plugins.get(f"rabbitmq_{web}"):
-        if not keys.take_value(f"{web}.tcp.listener", "none"):
-            keys.put(web, f"{_ALL_INTERFACES}:{web_port}", plugin)
-            if web == "web_stomp":
-                _put_address(keys, web, keys.remaining.pop("web_stomp.port", None), None, web_port)
-            _port_and_ip(keys, web, f"{web}.tcp", web_port)
-            _put_listener(keys, web, keys.take(rf"{web}\.tcp\.listener"))
-        if not keys.take_value(f"{web}.ssl.listener", "none"):
-            _port_and_ip(keys, f"{web}s", f"{web}.ssl", web_tls_port)
-            _put_listener(keys, f"{web}s", keys.take(rf"{web}\.ssl\.listener"))
-        _check_proxy_protocol(keys, web, plugin)
-
-
-def _check_proxy_protocol(keys: Keys, prefix: str, plugin: ConfEntry) -> None:
-    wanted = keys.take_value(f"{prefix}.proxy_protocol", "true")
-    if (wanted is None) == ("proxy_protocol_from" in keys.settings):
-        keys.notes.append(
-            f"{(wanted or plugin).source}: {prefix}.proxy_protocol cannot differ from proxy_protocol, which "
-            "counts for all ports: list the proxies in proxy_protocol_from"
-        )
 
 
 def _plugin_logins(keys: Keys, protocol: str, names: Mapping[str, str]) -> None:
@@ -302,21 +218,26 @@ def _mqtt_logins(keys: Keys) -> None:
 def _mqtt_limits(keys: Keys) -> None:
     for key, units_per_s in (("subscription_ttl", 1000), ("max_session_expiry_interval_seconds", 1)):
         for entry in keys.take(rf"mqtt\.{key}"):
-            is_endless = entry.value in ("infinity", "undefined")
-            expiry_s = (
-                _EXPIRY_S_MAX if is_endless else min(-(-parse_size(entry) // units_per_s), _EXPIRY_S_MAX)
-            )
-            keys.put("mqtt_session_expiry_s_max", expiry_s, entry)
+            expiry_s = _EXPIRY_S_MAX
+            if entry.value not in ("infinity", "undefined"):
+                expiry_s = keys.within(-(-parse_size(entry) // units_per_s), entry, most=_EXPIRY_S_MAX)
+                if parse_size(entry) < expiry_s * units_per_s:
+                    keys.notes.append(f"{entry.origin} is rounded up to {expiry_s} s")
+            keys.put_alternative("mqtt_session_expiry_s_max", expiry_s, entry)
     for entry in keys.take(r"mqtt\.max_packet_size_authenticated"):
-        keys.put("mqtt_packet_size_bytes_max", max(parse_size(entry), 1 << 10), entry)
+        size_bytes = keys.within(
+            parse_size(entry), entry, least=_MQTT_PACKET_BYTES_MIN, most=MESSAGE_SIZE_BYTES_MAX
+        )
+        keys.put("mqtt_packet_size_bytes_max", size_bytes, entry)
     if prefetch := keys.take_count("mqtt.prefetch"):
-        window = min(int(prefetch.value) or _MQTT_WINDOW_MAX, _MQTT_WINDOW_MAX)
+        window = keys.within(int(prefetch.value) or None, prefetch, most=_MQTT_WINDOW_MAX)
         keys.put("mqtt_in_flight_messages_max", window, prefetch)
     if lenient := keys.take_value("mqtt.disconnect_on_unauthorized", "false"):
         keys.put("mqtt_drop_forbidden", "true", lenient)
     for key, (setting, maximum) in _RETAINED_LIMIT_KEYS.items():
         if limit := keys.take_limit(key):
-            keys.put(setting, maximum if limit.value == "infinity" else min(int(limit.value), maximum), limit)
+            count = maximum if limit.value == "infinity" else int(limit.value)
+            keys.put(setting, keys.within(count, limit, most=maximum), limit)
 
 
 def _web_mqtt_origins(keys: Keys) -> None:
@@ -333,14 +254,7 @@ def _web_mqtt_origins(keys: Keys) -> None:
 
 def _tls(keys: Keys) -> None:
     settings = keys.settings
-    if (
-        (entry := keys.remaining.get("ssl_options.certfile"))
-        and not entry.source
-        and "amqps" not in settings
-        and not keys.take_none("listeners.ssl")
-    ):
-        keys.put("amqps", f"{_ALL_INTERFACES}:5671", entry)  # the variable alone opened this port
-    if not settings.keys() & {"https", *TLS_PORTS}:
+    if not settings.keys() & {"https", "metrics_tls", *TLS_PORTS}:
         return
     for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):
         # A node has one certificate for all protocols.
@@ -348,9 +262,12 @@ def _tls(keys: Keys) -> None:
         for web in WEB_PLUGIN_PORTS:
             if f"{web}s" in settings:
                 entries += keys.take(rf"{web}\.ssl\.{name}")
+        if "metrics_tls" in settings:
+            entries += keys.take(rf"prometheus\.ssl\.{name}")
         for entry in entries:
-            if settings.setdefault(setting, Setting(entry.value, entry)).value != entry.value:
-                keys.unused.append(entry)
+            first = settings.setdefault(setting, Setting(entry.value, entry))
+            if first.value != entry.value:
+                keys.notes.append(f"{entry.origin} has no effect: all ports use that of {first.entry.name}")
     _tls_suites(keys)
     _client_certificates(keys)
 
@@ -358,8 +275,10 @@ def _tls(keys: Keys) -> None:
 def _tls_suites(keys: Keys) -> None:
     """A node has one choice for all ports, so the strictest counts."""
     ciphers: list[str] | None = None
-    of_stomp = (r"web_stomp\.ssl",) if "web_stomps" in keys.settings else ()
-    for prefix in _TLS_PREFIXES + of_stomp:
+    all_versions: list[ConfEntry] = []
+    all_suites: list[ConfEntry] = []
+    of_open_ports = [prefix for setting, prefix in _TLS_PREFIX_BY_PORT.items() if setting in keys.settings]
+    for prefix in (*_TLS_PREFIXES, *of_open_ports):
         versions, suites = keys.take(rf"{prefix}\.versions\..+"), keys.take(rf"{prefix}\.ciphers\..+")
         if unknown := [each for each in versions if not re.fullmatch(r"tlsv1(\.[123])?|sslv3", each.value)]:
             raise ConfigError(f"{unknown[0].origin}: must be a version such as tlsv1.3")
@@ -379,6 +298,25 @@ def _tls_suites(keys: Keys) -> None:
             keys.notes.append(f"{versions[0].origin}: TLS 1.3 stays on")
         if len(names) < len(suites):
             keys.notes.append(f"{suites[0].origin}: TLS 1.3 keeps all its cipher suites")
+        all_versions += versions
+        all_suites += [each for each in suites if each.value in names]
+    _note_versions_that_stay_off(keys, all_versions)
+    keys.notes += [
+        f"{each.origin} has no effect: all ports have the same cipher suites, and another list lacks this one"
+        for each in all_suites
+        if each.value not in (ciphers or ())
+    ]
+
+
+def _note_versions_that_stay_off(keys: Keys, versions: list[ConfEntry]) -> None:
+    strictest = keys.settings.get("tls_version_min")
+    for entry in versions:
+        if entry.value not in ("tlsv1.2", "tlsv1.3"):
+            keys.notes.append(f"{entry.origin} has no effect: Warren has only TLS 1.2 and 1.3")
+        elif entry.value == "tlsv1.2" and strictest is not None:
+            keys.notes.append(
+                f"{entry.origin} has no effect: by {strictest.entry.name}, all ports need TLS 1.3"
+            )
 
 
 def _client_certificates(keys: Keys) -> None:
@@ -393,7 +331,11 @@ def _client_certificates(keys: Keys) -> None:
         keys.put("tls_ca_file", ca.value, ca)
     if required is not None:
         keys.put("tls_client_certificate", "required", required)
-        keys.take(r"web_(mqtt|stomp)\.ssl\.fail_if_no_peer_cert")
+        keys.notes += [
+            f"{entry.origin} has no effect: by {required.name}, all ports for clients need a certificate"
+            for entry in keys.take(r"web_(mqtt|stomp)\.ssl\.fail_if_no_peer_cert")
+            if entry.value != "true"
+        ]
     login = keys.remaining.pop("ssl_cert_login_from", verify._replace(value="distinguished_name"))
     keys.put("tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login)
 
@@ -428,6 +370,11 @@ def _mechanisms(keys: Keys) -> None:
         return
     keys.put("amqp_password_login", "false", entries[0])
     before = keys.settings.get("loopback_users")  # the other ports still take passwords
+    if before is not None and "guest" not in before.value.split(","):
+        keys.notes.append(
+            f"{before.entry.origin} does not let guest in from other machines, because {entries[0].name} allows "
+            "no passwords"
+        )
     keys.put("loopback_users", f"guest,{before.value if before else ''}", entries[0])
 
 
@@ -479,6 +426,11 @@ def _scope_aliases(keys: Keys) -> None:
                 aliases[value] = values.get(name.removesuffix("alias") + "scope", "")
             elif not name.endswith(".scope"):
                 aliases[name] = value
+        keys.unused += [
+            entry
+            for entry, name in zip(entries, values, strict=True)
+            if name.endswith(".scope") and name.removesuffix("scope") + "alias" not in values
+        ]
         keys.put("oauth_scope_aliases", json.dumps(aliases), entries[0])
 
 
@@ -486,5 +438,9 @@ def _log(keys: Keys) -> None:
     for key in ("log.default.level", "log.console.level"):
         if (entry := keys.remaining.get(key)) and entry.value in _LOG_LEVELS:
             keys.put("log_level", _LOG_LEVELS[entry.value], keys.remaining.pop(key))
+    if (level := keys.settings.get("log_level")) and level.value != level.entry.value:
+        keys.notes.append(
+            f"{level.entry.origin} counts as {level.value}: Warren has no level {level.entry.value}"
+        )
     if entry := keys.take_value("log.console.formatter", "json"):
         keys.put("log_format", "json", entry)

@@ -38,7 +38,7 @@ def write(container: Container, text: str) -> None:
         ("[{rabbitmq_management, [{tcp_config, [{ip, {127,0,0,1}}]}]}]", "http", "127.0.0.1:15672"),
         ('[{rabbitmq_prometheus, [{tcp_config, [{ip, "127.0.0.1"}]}]}]', "metrics", "127.0.0.1:15692"),
         ("prometheus.tcp.listener = none", "metrics", "127.0.0.1:15692"),
-        ("prometheus.ssl.port = 15691", "metrics", "127.0.0.1:15692"),
+        (f"{FILES}prometheus.ssl.port = 15691", "metrics", "127.0.0.1:15692"),
         ("listeners.tcp = none", "amqp", "127.0.0.1:5672"),
         (f"{TLS}ssl_options.versions.1 = tlsv1.3", "tls_version_min", "1.3"),
         (

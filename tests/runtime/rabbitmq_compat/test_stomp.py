@@ -41,7 +41,7 @@ def test_plugins_open_their_ports(container: Container, plugins: str, stomp: str
         ("stomp.listeners.tcp = none", "stomp", "None"),
         (TLS, "stomps", "0.0.0.0:61614"),
         ("web_stomp.port = 9001\nweb_stomp.ws_path = /stomp", "web_stomp", "0.0.0.0:9001"),
-        ("web_stomp.port = 9001\nweb_stomp.tcp.port = 9002", "web_stomp", "0.0.0.0:9002"),
+        ("web_stomp.tcp.port = 9002", "web_stomp", "0.0.0.0:9002"),
         ("web_stomp.tcp.listener = none", "web_stomp", "None"),
         (WEB_TLS, "web_stomps", "0.0.0.0:15673"),
         (WEB_TLS + "web_stomp.ssl.versions.1 = tlsv1.3", "tls_version_min", "1.3"),
