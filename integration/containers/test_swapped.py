@@ -180,7 +180,7 @@ def test_start_script_and_a_user_of_the_machine(swap: Callable[[str], Swapped]) 
     project = swap("start-script")
     broker = project.up("rabbit")
     connect(broker, "app:from-the-shell").close()
-    assert [log(broker).count(name) for name in ("rabbitmq_tracing", "consumer_timeout")] == [1, 1]
+    assert [log(broker).count(name) for name in ("rabbitmq_tracing", "consumer_timeout")] == [1, 0]
 
 
 def test_guest_gets_in_with_a_warning_also_after_rabbitmq_has_had_the_folder(

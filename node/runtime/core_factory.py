@@ -99,6 +99,7 @@ def session_options(config: Config, memory_bytes: int) -> SessionOptions:
     return SessionOptions(
         node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
         budget_bytes_max=share_bytes,
+        consumer_timeout_ms=config.consumer_timeout_ms,
         loopback_users=config.loopback_users,
         takes_tokens=bool(config.oauth_resource_server_id),
         has_remote_users=any(step.authz in REMOTE_BACKENDS for step in config.auth_backends),

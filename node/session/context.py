@@ -63,6 +63,7 @@ class SessionOptions:
             to all clients together and are not read yet.
         output_bytes_max: most bytes of deliveries for one connection in one turn. The others wait as references.
         request_timeout_ms: how long a request waits for a majority.
+        consumer_timeout_ms: for the consumers of clients, where neither they nor their queues have one; 0: none.
         loopback_users: users who may log in only from this host.
         takes_tokens: True: clients may log in with a token in place of a password.
         has_remote_users: True: a server decides the permissions of some users, who need not be stored.
@@ -77,6 +78,7 @@ class SessionOptions:
     budget_bytes_max: int = 1 << 30
     output_bytes_max: int = 3 << 19
     request_timeout_ms: int = REQUEST_TIMEOUT_MS
+    consumer_timeout_ms: int = 0
     loopback_users: tuple[str, ...] = ("guest",)
     takes_tokens: bool = False
     has_remote_users: bool = False

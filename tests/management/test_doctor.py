@@ -196,6 +196,19 @@ def test_dead_letters_must_reach_a_queue_which_needs_nothing_itself(api: Patient
     assert {"dead-letters", "redelivery"} <= set(api.report()["passed"])
 
 
+def test_consumer_timeout_of_the_node_serves_all_queues(api: Patient) -> None:
+    api.declare("%2F/work")
+    assert "without a consumer timeout" in api.problems("redelivery")
+    api.settings["consumer_timeout_ms"] = "6h"
+    assert "consumer-timeout" not in json.dumps(api.report()["findings"])
+
+
+def test_second_address_exposes_a_plain_port(api: Patient) -> None:
+    before = api.problems("tls")
+    api.settings["amqp"] = "127.0.0.1:5672,10.0.0.1:5672"
+    assert "amqp" in api.problems("tls") != before
+
+
 def test_storage_quota_is_no_limit_of_a_stream(api: Patient) -> None:
     api("PUT", "vhost-limits/%2F/max-stored-bytes", {"value": 1 << 30})
     api.declare("%2F/bounded", queue_type="stream", max_length_bytes=1000)

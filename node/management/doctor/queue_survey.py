@@ -49,7 +49,9 @@ class QueueSurvey:
     commands: dict[str, list[str]] = field(default_factory=dict)
 
 
-async def survey_queues(metadata: MetadataMachine, vhosts: Iterable[str]) -> QueueSurvey:
+async def survey_queues(
+    metadata: MetadataMachine, vhosts: Iterable[str], *, has_consumer_timeout: bool
+) -> QueueSurvey:
     """A queue that receives dead letters needs nothing: it keeps them, or is a part of a retry loop."""
     records: list[QueueRecord] = []
     routes: set[_Route] = set()
@@ -73,7 +75,7 @@ async def survey_queues(metadata: MetadataMachine, vhosts: Iterable[str]) -> Que
         await yield_if_due()
         if record.uid in keepers and not record.settings.is_stream:
             continue
-        if keys := _lacking_keys(record, final_routes):
+        if keys := _lacking_keys(record, final_routes, has_consumer_timeout=has_consumer_timeout):
             alike[_Likeness(record.vhost, record.policy.name if record.policy else None, keys)].append(record)
         for key in keys:
             survey.lacking[key].append(record)
@@ -127,12 +129,19 @@ async def _queues_behind(
     return [queue for queue in map(topology.queue_by_uid, uids) if queue is not None]
 
 
-def _lacking_keys(record: QueueRecord, final_routes: Mapping[_Route, bool]) -> tuple[str, ...]:
-    """`final_routes`: for each route that reaches a queue, whether dead letters stay there."""
+def _lacking_keys(
+    record: QueueRecord, final_routes: Mapping[_Route, bool], *, has_consumer_timeout: bool
+) -> tuple[str, ...]:
+    """`final_routes`: for each route that reaches a queue, whether dead letters stay there.
+
+    `has_consumer_timeout`: the node has one for all queues.
+    """
     settings = record.settings
     if settings.is_stream:
         return () if settings.max_age or 0 <= settings.bytes_max < NEVER_REACHED_BYTES else (MAX_AGE,)
-    keys = [DEAD_LETTER_EXCHANGE, DELIVERY_LIMIT, CONSUMER_TIMEOUT]
+    keys = [DEAD_LETTER_EXCHANGE, DELIVERY_LIMIT]
+    if not has_consumer_timeout:
+        keys.append(CONSUMER_TIMEOUT)
     if settings.dead_letters:
         # A letter that no client has rejected is dropped when it comes round to its queue again.
         would_wait = settings.keeps_dead_letters and settings.dead_letter_route != ("", None)

@@ -50,7 +50,11 @@ async def _gather(request: ApiRequest, vhosts: list[str] | None) -> Evidence:
         processes=[read_row(ProcessFacts, row) for row in checkups.rows],
         rows={row["name"]: with_visible_alarms(row, vhosts) for row in nodes.rows},
         silent=sorted({node_name_of(name) for name in (*nodes.unreachable, *checkups.unreachable)}),
-        queues=await survey_queues(metadata, metadata.vhosts.names() if vhosts is None else vhosts),
+        queues=await survey_queues(
+            metadata,
+            metadata.vhosts.names() if vhosts is None else vhosts,
+            has_consumer_timeout=request.node.config().consumer_timeout_ms > 0,
+        ),
         accounts=await survey_accounts(metadata) if vhosts is None else AccountSurvey(),
         is_proxied=request.host == PROXY_PSEUDO_ADDRESS,
         is_proxy_encrypted=request.headers.get("X-Forwarded-Proto", "").lower().startswith("https"),

@@ -6,6 +6,7 @@ from typing import Any
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import transient_group_of
+from node.broker.argument_tables import decode_table
 from node.broker.effects import GetResult, Rejection
 from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata.accounts.permissions import resource_name
@@ -112,6 +113,8 @@ def _start_consumer(
         table = options.arguments if options.reading is None else {}
         arguments = ConsumerArguments(table, resource_name("queue", name, session.vhost))
         priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
+        if not timeout_ms and (timeout_ms := _node_timeout_ms(session, record, options)):
+            options = options._replace(node_timeout_ms=timeout_ms)
         if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
         reading = _stream_read_options(record, options, arguments)
@@ -156,6 +159,17 @@ def _start_consumer(
         revocation.watch(session)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
     _watch_start_offset(channel, consumer, reading)
+
+
+def _node_timeout_ms(session: ClientSession, record: QueueRecord, options: ConsumerOptions) -> int:
+    """It travels in the command, as a consumer's own timeout does. So replicas agree, whatever their settings are.
+
+    A timeout of the queue goes first, also one of 0. A link holds its messages for as long as its destination is away.
+    """
+    timeout_ms = session.context.options.consumer_timeout_ms
+    if not timeout_ms or options.no_ack or options.link or session.is_internal:
+        return 0
+    return 0 if "x-consumer-timeout" in decode_table(record.effective_arguments) else timeout_ms
 
 
 def _check_exclusive(channel: ClientChannel, name: str) -> Script:

@@ -18,6 +18,7 @@ class ConsumerOptions(NamedTuple):
     `bound` is the binding that a protocol has made for a subscription to an exchange.
     `is_pinned`: the reader of a stream wants its incarnations, and ends before another one begins.
     With `reading`, the queue must be a stream, and the arguments are only shown.
+    `node_timeout_ms` is the consumer timeout of the node, if that counts. `consume` sets it.
     """
 
     arguments: Table
@@ -28,6 +29,7 @@ class ConsumerOptions(NamedTuple):
     bound: BindingRecord | None = None
     is_pinned: bool = False
     reading: StreamReadOptions | None = None
+    node_timeout_ms: int = 0
 
 
 class Holder(NamedTuple):

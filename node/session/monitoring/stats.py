@@ -78,6 +78,7 @@ def consumer_row(
         "prefetch_count": consumer.prefetch,
         "messages_unacknowledged": 0 if consumer.no_ack else consumer.unacked,
         **({} if held_since_ms is None else {"held_since_ms": held_since_ms}),
+        **({"consumer_timeout": options.node_timeout_ms} if options.node_timeout_ms else {}),
         "arguments": shown(options.arguments),
         "queue": {"name": queue, "vhost": session.vhost},
         "channel_number": channel_number,

@@ -295,13 +295,16 @@ def _show_consumer(
     cursors: dict[tuple[str | None, int], Cursor],
     row: Row,
 ) -> Row:
-    """Add what depends on its queue. Its own timeout comes before the queue's; 0: none."""
+    """Add what depends on its queue. Its own timeout, or that which its node gave it, comes before the queue's."""
     queue = _queue_of(request, row)
     last = {name: row[name] for name in _TRAILING_COLUMNS if name in row}
     row = {name: value for name, value in row.items() if name not in last}
+    of_node_ms = row.pop("consumer_timeout", 0)
     if queue is None:
         return {**with_shown_id(row), "consumer_timeout": 0, **last}
-    timeout_ms = row["arguments"].get("x-consumer-timeout") or queue.settings.consumer_timeout_ms
+    timeout_ms = (
+        row["arguments"].get("x-consumer-timeout") or of_node_ms or queue.settings.consumer_timeout_ms
+    )
     shown = {**with_shown_id(row), "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
     if active is not None:
