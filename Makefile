@@ -162,7 +162,7 @@ examples: install ## run the examples against a cluster
 site: install ## build the manual as a site with search, in build/site/html; a broken link fails it
 	@$(BIN)/python deploy/build_site.py
 
-release: install ## build wheels, source package, images, chart, site, bills of materials and checksums in dist/
+release: install ## build wheels, source package, images, Debian package, chart, site, bills of materials and checksums in dist/
 	$(BIN)/python deploy/release.py $(ARGS)
 
 wheel: install ## build dist/warren_broker-*.whl and its constraints, which pip installs on a server

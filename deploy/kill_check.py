@@ -3,7 +3,8 @@
     python deploy/kill_check.py /opt/warren/bin/warren
     python deploy/kill_check.py --image warren:dev
 
-`make release` does this with each wheel and image. The nodes listen on the loopback address, outside the checkout.
+`make release` does this with each wheel, image and package. The nodes listen on the loopback address, outside the
+checkout.
 """
 
 import argparse

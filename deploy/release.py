@@ -1,13 +1,15 @@
 """Build the files of a release in dist/: `make release`. CONTRIBUTING.md says where each is published.
 
 The compiled parts and the management UI are optional in an ordinary build. A release must have them, so the wheel is
-installed and checked. Each wheel and image must also pass kill_check.py, on the machine that has built it.
+installed and checked. Each wheel, image and package must also pass kill_check.py, on the machine that has built it.
 """
 
 import argparse
+import contextlib
 import gzip
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,6 +19,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+import debian_package
 from lock import CONSTRAINTS, environment
 
 from node import __version__
@@ -88,6 +91,22 @@ class Release:
             with Path(scratch, "image.tar").open("rb") as archive:
                 shutil.copyfileobj(archive, packed)
 
+    def deb(self) -> None:
+        """The Debian package. It must install without a network on the bare Debian that the image starts from."""
+        run("make", "--no-print-directory", "image")
+        package = debian_package.build("warren:dev", self.to)
+        (base,) = re.findall(r"(?m)^ARG BASE=(\S+)", (ROOT / "deploy/docker/Dockerfile").read_text())
+        name = f"warren-package-check-{os.getpid()}"
+        with contextlib.ExitStack() as stack:
+            run("docker", "create", "--name", name, "--network=none", base, "dpkg", "--install", package.name)
+            stack.callback(run, "docker", "rm", name)
+            run("docker", "cp", package, f"{name}:/")
+            run("docker", "start", "--attach", name)
+            changes = 'CMD ["warren", "serve"]', "USER warren", "WORKDIR /var/lib/warren"
+            run("docker", "commit", *(f"--change={each}" for each in changes), name, name)
+            stack.callback(run, "docker", "rmi", name)
+            run(*KILL_CHECK, "--image", name)
+
     def chart(self) -> None:
         """The Helm chart."""
         run("helm", "package", ROOT / "deploy/helm/warren", "--destination", self.to)
@@ -99,7 +118,7 @@ class Release:
         run("tar", "-czf", self.to / f"{NAME}-site.tar.gz", renamed, "-C", ROOT / "build/site", "html")
 
     def sbom(self) -> None:
-        """Bills of materials for the management UI's bundle, and for the wheels and the images in the directory.
+        """Bills of materials for the management UI's bundle, and for the directory's wheels, packages and images.
 
         That of a file names its SHA-256. A wheel's includes the dependencies that the constraints select.
         """
@@ -109,6 +128,10 @@ class Release:
                 shutil.unpack_archive(wheel, scratch, "zip")
                 shutil.copyfile(ROOT / CONSTRAINTS, Path(scratch, "requirements.txt"))
                 self._scan(f"dir:{scratch}", wheel.stem, wheel.name, f"sha256:{sha256(wheel)}")
+        for package in self.to.glob("*.deb"):
+            with tempfile.TemporaryDirectory() as scratch:
+                run("dpkg-deb", "--extract", package, scratch)
+                self._scan(f"dir:{scratch}", package.stem, package.name, f"sha256:{sha256(package)}")
         if (archive := self.image_file).exists():
             run(
                 "docker", "load", "--input", archive
@@ -133,6 +156,7 @@ PARTS: dict[str, tuple[Callable[[Release], None], tuple[str, ...]]] = {
     "wheels": (Release.wheels, ("cc",)),
     "constraints": (Release.constraints, ()),
     "images": (Release.images, ("docker",)),
+    "deb": (Release.deb, ("docker", "dpkg-deb", "git")),
     "chart": (Release.chart, ("helm",)),
     "site": (Release.site, ()),
     "sbom": (Release.sbom, ("syft",)),

@@ -1,6 +1,7 @@
 # A tag such as v1.2.3 publishes the files of `make release`, the image and the chart. CONTRIBUTING.md says where they go.
-# Nothing is published until the tests have passed, and each wheel and image has carried messages through a kill -9 on
-# its own architecture (deploy/kill_check.py). The jobs that publish build nothing, so they ship what has run.
+# Nothing is published until the tests have passed, and each wheel, image and Debian package has carried messages
+# through a kill -9 on its own architecture (deploy/kill_check.py). The jobs that publish build nothing, so they ship
+# what has run.
 name: release
 
 on:
@@ -92,16 +93,17 @@ jobs:
           name: files-source
           path: dist
       - uses: anchore/sbom-action/download-syft@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
-      - name: Build the wheel and the images, and carry messages through a kill -9 with each
+      - name: Build the wheel, the images and the Debian package, and carry messages through a kill -9 with each
         env:
           BUILD_ARGS: --provenance=false --label org.opencontainers.image.source=${{ github.server_url }}/${{ github.repository }}
-        run: make page release ARGS="wheels images sbom"
+        run: make page release ARGS="wheels images deb sbom"
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: files-${{ matrix.arch }}
           path: |
             dist/warren_broker-*-cp3*
             dist/warren-*-image*
+            dist/warren_*_${{ matrix.arch }}.*
           if-no-files-found: error
 
   images:

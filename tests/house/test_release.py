@@ -2,7 +2,11 @@
 
 import hashlib
 import re
+import runpy
+import shutil
+import subprocess
 import tomllib
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -12,7 +16,7 @@ import node
 from tests.compatibility.releases import NEWEST, RELEASES
 
 ROOT = Path(__file__).parents[2]
-RELEASE_FILE = r"(?:warren(?:_broker)?[-:]|image\.tag=)(\d+\.\d+\.\d+(?:[.-]dev\.?\d+)?)"
+RELEASE_FILE = r"(?:warren(?:_broker)?[-:_]|image\.tag=)(\d+\.\d+\.\d+(?:[.-]dev\.?\d+)?)"
 VERSIONS = {
     "README.md": r"describes version \[(\S+)\]",
     "docs/getting-started.md": RELEASE_FILE,
@@ -36,6 +40,23 @@ def test_version_is_that_of_the_program(file: str) -> None:
     """`node.__version__` is the source; a file that cannot read it repeats it. Helm spells 1.0.0.dev0 1.0.0-dev.0."""
     found = re.findall(VERSIONS[file], (ROOT / file).read_text())
     assert set(map(Version, found)) == {Version(node.__version__)}
+
+
+@pytest.mark.skipif(not shutil.which("dpkg"), reason="needs dpkg")
+def test_dpkg_sorts_the_versions_of_the_package_as_pip_does() -> None:
+    convert = runpy.run_path(str(ROOT / "deploy/debian_package.py"))["debian_version"]
+    versions = [
+        "1.3.0",
+        "1.3.0.dev0",
+        "1.3.0a1",
+        "1.3.0b2",
+        "1.3.0rc1.dev0",
+        "1.3.0rc1",
+        "1.3.1.dev0",
+        "1.10.0",
+    ]
+    for older, newer in pairwise(map(convert, sorted(versions, key=Version))):
+        assert subprocess.call(["dpkg", "--compare-versions", older, "lt", newer]) == 0, (older, newer)
 
 
 def test_changelog_begins_with_this_version_or_the_release_before() -> None:
