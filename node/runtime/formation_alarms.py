@@ -29,6 +29,7 @@ def split_alarm(config: Config, roster: Roster) -> Finding | None:
     return Finding(
         f"this node is a broker of its own, although {config.formation.wanted_by} asks for a cluster, "
         "so its messages do not reach the clients of the other nodes:",
-        "if they are new, start them; otherwise choose one node to keep, and send all clients there; on that node, run `warren migrate --from URL` with the "
-        "HTTP address of each other node; then stop the others, empty their data directories, and start them again",
+        "if they are new, start them; otherwise choose one node to keep, and send all clients there; on that node, "
+        "run `warren migrate --from URL` with the HTTP address of each other node; then stop the others, empty "
+        "their data directories, and start them again",
     )

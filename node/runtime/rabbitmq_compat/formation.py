@@ -46,11 +46,11 @@ def translate_formation(
     Raises:
         ConfigError
     """
-    if own.peers or own.seeds:
-        return FormationHints()
     keys = Keys(translation.unused, {})
-    formation = _Formation(keys, own, explicit, root, stored_name(data))
-    hints = formation.translate()
+    if own.peers or own.seeds:
+        hints = FormationHints(take_size(keys))  # the probes of RabbitMQ's operator still depend on it
+    else:
+        hints = _Formation(keys, own, explicit, root, stored_name(data)).translate()
     translation.settings |= keys.settings
     translation.notes += keys.notes
     translation.unused = [each for each in translation.unused if each.key in keys.remaining]
@@ -85,10 +85,12 @@ class _Formation:
             if not self._member_name:
                 raise ConfigError(f"{problem}{remedy} ({MANUAL})") from None
             self._keys.notes.append(f"{problem}{remedy} ({MANUAL})")
-            return FormationHints(size, wanted_by=error.entry.name)
+            return FormationHints(wanted_by=error.entry.name)
         if not self._member_name:
             self._keys.notes += _notes_on_first_start(layout)
         wanted_by = layout.entry.name if self._member_name and layout.has_others else ""
+        if self._member_name not in ("", layout.name):
+            size = 0  # it began alone, and must pass its probes until the others have joined it
         electors = 0 if self._member_name else layout.electors
         return FormationHints(size, electors, wanted_by, self._has_short_cookie)
 

@@ -97,7 +97,8 @@ def test_member_starts_even_then_and_knows_what_asks_for_more(container: Contain
 
 def test_member_keeps_its_name_and_takes_the_list_for_seeds(container: Container) -> None:
     become_member(container.load())
-    config = container.load(listing(*"abc"), **COOKIE)
+    config = container.load(listing(*"abc") + SIZE.format(3), **COOKIE)
+    assert config.target_cluster_size == 0
     assert (config.name, config.peers, [each.host for each in config.seeds]) == ("n1", (), ["a", "c"])
     assert str(config.advertise) == "b:25672"
 
