@@ -17,8 +17,8 @@ ELECTORS_DEFAULT = 3
 LATER_PODS = 2
 """So many pods after the founders are asked whether they have a cluster, which may have grown since its first start."""
 _POD_PATTERN = re.compile(r"(?P<set>[^.]+)-(?P<ordinal>[0-9]{1,9})(?P<domain>\..+)?")
-_FOREIGN_VARIABLES = "AUTOCLUSTER_TYPE", "RABBITMQ_CLUSTER_NODE_NAME"
-"""Those of the plugin autocluster and of Bitnami's image."""
+_FOREIGN_VARIABLES = "AUTOCLUSTER_TYPE", "RABBITMQ_CLUSTER_NODE_NAME", "JOIN_CLUSTER_HOST", "CLUSTER_WITH"
+"""Those of the plugin autocluster, of Bitnami's image, and of two widely copied start scripts."""
 
 
 class NoClusterError(Exception):
@@ -64,17 +64,19 @@ def take_size(keys: Keys) -> int:
 def take_layout(keys: Keys, environment: Mapping[str, str], size: int) -> Layout | None:
     """None: the files mean a single node. Raises NoClusterError."""
     layout = _layout_of_backend(keys, environment, size)
-    if layout is None and size > 1:
-        raise NoClusterError(
-            next(each for each in keys.entries if each.key == SIZE_KEY), "no key names its nodes"
-        )
-    return layout
-
-
-def _layout_of_backend(keys: Keys, environment: Mapping[str, str], size: int) -> Layout | None:
+    if layout is not None:
+        return layout
     for name in _FOREIGN_VARIABLES:
         if environment.get(name):
             raise NoClusterError(ConfEntry(name, "", "", name), "Warren does not find nodes in that way")
+    if size > 1:
+        raise NoClusterError(
+            next(each for each in keys.entries if each.key == SIZE_KEY), "no key names its nodes"
+        )
+    return None
+
+
+def _layout_of_backend(keys: Keys, environment: Mapping[str, str], size: int) -> Layout | None:
     backend = keys.remaining.pop("cluster_formation.peer_discovery_backend", None)
     kind = backend.value.removeprefix("rabbit_peer_discovery_") if backend else "classic_config"
     if backend is None or kind in ("classic_config", "classic", "config"):

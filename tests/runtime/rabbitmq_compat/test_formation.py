@@ -72,6 +72,7 @@ def test_files_that_name_no_other_node_mean_one_node(container: Container, conf:
         (BACKEND.format("consul"), COOKIE, "through consul: set WARREN_NAME, WARREN_PEERS"),
         (BACKEND.format("rabbit_peer_discovery_aws"), COOKIE, "WARREN_PEERS"),
         ("", {"RABBITMQ_CLUSTER_NODE_NAME": "rabbit@a"}, "WARREN_PEERS"),
+        ("", {"JOIN_CLUSTER_HOST": "a"}, "WARREN_PEERS"),
         (SIZE.format(3), COOKIE, "WARREN_PEERS"),
         (K8S, COOKIE, "no pod of a StatefulSet"),
         (listing("a", "b"), {}, "the same RABBITMQ_ERLANG_COOKIE"),
