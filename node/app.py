@@ -48,7 +48,6 @@ from node.management.stats.recorder import record
 from node.management.status import CoreStatus
 from node.management.view.node import NodeView
 from node.net.listener import Listener
-from node.net.sockets import listen
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.client_ports import ClientPorts
@@ -544,9 +543,9 @@ class Node:
         if self._bootstrap.is_new or self._default_user.is_pending:
             await self._create_default_user()
         await self._http_server.start(resources.http, resources.https, resources.tls.wrap_for_http)
-        addresses = self._config.metrics_tls if self._siblings.is_first else None
-        metrics_tls = listen(addresses, "metrics_tls") if addresses else []
-        await self._metrics_server.start(resources.metrics, metrics_tls, resources.tls.wrap_for_http)
+        await self._metrics_server.start(
+            resources.metrics, resources.metrics_tls, resources.tls.wrap_for_http
+        )
         self._housekeeping.start(self._driver)
         self._scrubber.start()
         if self._siblings.is_supervised:

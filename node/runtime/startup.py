@@ -45,6 +45,7 @@ class Resources:
     http: list[socket.socket]
     https: list[socket.socket]
     metrics: list[socket.socket]
+    metrics_tls: list[socket.socket]
     tls: TlsContexts
     tokens: TokenVerifier | None
     chain: BackendChain | None
@@ -77,13 +78,16 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     http = listen(config.http, "http") if is_first else []
     https = listen(config.https, "https") if config.https and is_first else []
     metrics = listen(config.metrics, "metrics") if config.metrics and is_first else []
+    metrics_tls = listen(config.metrics_tls, "metrics_tls") if config.metrics_tls and is_first else []
     if len(config.members) > 1 or not config.may_bootstrap:
         for probe in listen(config.cluster, "cluster"):
             probe.close()  # gRPC binds the port itself, but its errors are less clear
     if not is_supervised:
         finish_leaving(config.data)
     directory = open_claimed(config) if is_supervised and is_first else claim(config)
-    return Resources(directory, clients, http, https, metrics, tls, tokens, chain, definitions, levels, lines)
+    return Resources(
+        directory, clients, http, https, metrics, metrics_tls, tls, tokens, chain, definitions, levels, lines
+    )
 
 
 def read_inputs(config: Config) -> Inputs:

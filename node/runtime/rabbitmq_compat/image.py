@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.auth.local_login import LocalLogin
-from node.config.addresses import Address
 from node.config.settings import Config, ConfigError
 from node.config.textfile import TextError, read_text
 from node.runtime.protocols import all_listeners
@@ -40,11 +39,6 @@ def write_addresses(config: Config, root: Path = Path("/")) -> None:
     with contextlib.suppress(OSError):
         named = " ".join(f"{setting}={address}" for setting, address in all_listeners(config))
         _replace(addresses_file(root), f"{config.http[0]} {named}\n{config.data.absolute()}\n")
-
-
-def listeners(config: Config) -> dict[str, Address]:
-    """The first address of each open port for clients and operators, by setting."""
-    return dict(reversed(all_listeners(config)))
 
 
 def local_login(config: Config, node_data: Path | None) -> LocalLogin | None:

@@ -15,6 +15,7 @@ from typing import Final
 from node.config.formation_hints import FormationHints
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_BY_PROTOCOL, PLUGINS_WITH_PORTS
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
+from node.runtime.protocols import all_listeners
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import NO_LDAP_RULE_TEXT, UnusableBackend
 from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS_KEY, ConfEntry
@@ -110,9 +111,9 @@ def _without_faulty_plugins(rabbitmq: Sources, config_of: Callable[[Sources], Co
 
 def _check_ports(config: Config, protocol: str) -> None:
     """A node may have had one of the protocol's usual ports for something else."""
-    addresses = image.listeners(config) | {"cluster": config.cluster}
-    for (name, one), (other_name, other) in permutations(addresses.items(), 2):
-        if protocol in name and one.port == other.port:
+    listeners = [*all_listeners(config), ("cluster", config.cluster)]
+    for (name, one), (other_name, other) in permutations(listeners, 2):
+        if protocol in name and name != other_name and one.may_collide(other):
             raise ConfigError(f"port {one.port} would be both {name} and {other_name}")
 
 

@@ -126,7 +126,11 @@ class Standby:
     @contextlib.asynccontextmanager
     async def _serving_metrics(self) -> AsyncIterator[None]:
         server = AdminServer(build_metrics_app(self.status))
-        await server.start([each.dup() for each in self._resources.metrics])
+        resources = self._resources
+        plain, protected = (
+            [each.dup() for each in sockets] for sockets in (resources.metrics, resources.metrics_tls)
+        )
+        await server.start(plain, protected, resources.tls.wrap_for_http)
         try:
             yield
         finally:

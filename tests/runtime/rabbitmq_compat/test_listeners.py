@@ -53,6 +53,15 @@ def test_key_becomes_address(container: Container, conf: str, setting: str, valu
     assert (str(getattr(config, setting)), config.notes) == (value, ())
 
 
+@pytest.mark.parametrize(("address", "is_open"), [("10.0.0.2:7000", True), ("10.0.0.1:7000", False)])
+def test_stomp_stays_off_only_if_one_of_its_addresses_is_taken(
+    container: Container, address: str, is_open: bool
+) -> None:
+    conf = "listeners.tcp.1 = 5672\nlisteners.tcp.2 = 10.0.0.1:7000\nstomp.listeners.tcp.1 = 61613\n"
+    config = container.load(f"{conf}stomp.listeners.tcp.2 = {address}", RABBITMQ_ENABLED_PLUGINS=PLUGINS)
+    assert (config.stomp is not None, not config.notes) == (is_open, is_open)
+
+
 def test_none_closes_the_listeners_beside_it(container: Container) -> None:
     config = container.load("listeners.tcp = none\nlisteners.tcp.default = 5673")
     assert str(config.amqp) == "127.0.0.1:5672"

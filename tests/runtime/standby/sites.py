@@ -129,7 +129,7 @@ class Blank:
         with http, contextlib.closing(claim(config)) as directory:
             tls = TlsContexts(config)
             resources = Resources(
-                directory, {}, [http], [], [], tls, None, None, None, Levels("info"), LogBuffer()
+                directory, {}, [http], [], [], [], tls, None, None, None, Levels("info"), LogBuffer()
             )
             self.bootstrap = Bootstrap(config, directory, tls)
             standby = Standby(config, resources, Siblings(None), PrimaryClient(config))
