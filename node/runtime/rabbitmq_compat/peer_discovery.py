@@ -148,8 +148,17 @@ def _k8s_layout(keys: Keys, environment: Mapping[str, str], backend: ConfEntry, 
         founders, later = [_parse_node(options["seed_node"]).host], hosts
     by_name = {_short_name(host): host for host in founders}
     name = _short_name(pod[0])
-    seeds = [host for host in later if _short_name(host) not in by_name]
+    seeds = [host + _search_domain(pod[0]) for host in later if _short_name(host) not in by_name]
     return Layout(backend, name, pod[0], by_name, seeds, has_others=list(by_name) != [name])
+
+
+def _search_domain(own_host: str) -> str:
+    """What the resolver adds to the name of a pod, such as `.svc.cluster.local`.
+
+    Without it, the question for a pod that does not exist leaves the cluster's DNS, and may never get a clear no.
+    """
+    full_name = socket.getfqdn()
+    return full_name.removeprefix(own_host) if full_name.startswith(f"{own_host}.") else ""
 
 
 def _own_pod(host: str, suffix: str) -> re.Match[str] | None:

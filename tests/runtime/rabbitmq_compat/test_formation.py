@@ -155,6 +155,14 @@ def test_pod_whose_node_is_named_by_its_address(
     assert (config.name, peers_of(config)) == ("mq-1", "mq-0=mq-0.all.shop:25672")
 
 
+def test_pods_that_may_not_exist_are_asked_for_by_their_full_names(
+    container: Container, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(socket, "getfqdn", lambda: "mq-0.all.shop.svc.cluster.local")
+    config = container.load(K8S, RABBITMQ_NODENAME="rabbit@mq-0.all.shop", **COOKIE)
+    assert config.seeds[0].host == "mq-1.all.shop.svc.cluster.local"
+
+
 def test_dns_name_is_the_seed_and_a_member_elects_nobody(container: Container) -> None:
     config = container.load(DNS + SIZE.format(5), RABBITMQ_DIST_PORT="35672", **COOKIE)
     assert (config.name, str(config.seeds[0]), config.formation.electors) == ("b", "all:35672", 5)
