@@ -46,7 +46,7 @@ class Core(Protocol):
     def prefetched(self) -> None:
         """Reads that have raised `ReadPending` may succeed now."""
 
-    def peer_up(self, node: int, boot: int, version: int) -> None:
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool = False) -> None:
         """A link to a process of the peer is up. `version` is the newest one that its program knows."""
 
     def peer_down(self, node: int, *, refused: bool) -> None: ...
@@ -226,8 +226,8 @@ class Driver:
         self._input(self._core.prefetched)
         self.wake()
 
-    def peer_up(self, node: int, boot: int, version: int) -> None:
-        self._input(self._core.peer_up, node, boot, version)
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool = False) -> None:
+        self._input(self._core.peer_up, node, boot, version, holds_upgrade)
         self.wake()
 
     def peer_down(self, node: int, refused: bool) -> None:

@@ -46,6 +46,7 @@ from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.management.stats.recorder import record
 from node.management.status import CoreStatus
+from node.management.upgrade import FinishUpgrade
 from node.management.view.node import NodeView
 from node.net.listener import Listener
 from node.runtime.bootstrap import Bootstrap
@@ -273,6 +274,7 @@ class Node:
             boot=environment.boot,
             marks=bootstrap.marks,
             loaded=bootstrap.loaded,
+            is_new_cluster=bootstrap.is_new,
             memory_bytes=self._memory_limit.poll(),
             now_ms=self._clock.now_ms(),
         )
@@ -405,6 +407,7 @@ class Node:
         """Wire what operators see and change: status, metrics and the HTTP API."""
         config, core = self._config, self._core
         self._actions = NodeActions(core, self._driver.wake)
+        self._queries.serve(FinishUpgrade, lambda _: self._actions.finish_upgrade())
         self._build_status()
         self._administration = Administration(core, self._driver.wake, self._queries)
         managed = ManagedNode(

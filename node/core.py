@@ -372,8 +372,8 @@ class NodeCore:
         self.relay.serve_waiting()
         self.loops.notify("on_prefetch")
 
-    def peer_up(self, node: int, boot: int, version: int) -> None:
-        self.host.peer_up(node, boot, version)
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool = False) -> None:
+        self.host.peer_up(node, boot, version, holds_upgrade)
 
     def peer_down(self, node: int, *, refused: bool) -> None:
         self.host.peer_down(node, refused=refused)

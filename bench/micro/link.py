@@ -34,7 +34,7 @@ class Leader:
         self._up = asyncio.Event()
         self._answered = asyncio.Event()
         self._missing = 0
-        events = ConnectionEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
+        events = ConnectionEvents(lambda _node, _boot, *_: self._up.set(), lambda _node, _refused: None)
         peers = {THERE: (HOST, 0)}  # a member already, so that its first call is accepted
         self.network = Network(
             LocalIdentity("bench", HERE, 1, secret=SECRET), (HOST, 0), peers, self._receive, events
@@ -75,7 +75,7 @@ async def follow(leader_port: int) -> None:
         network.send({HERE: Envelope(THERE, 1, 1, list(replies))})
 
     up = asyncio.Event()
-    events = ConnectionEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)
+    events = ConnectionEvents(lambda _node, _boot, *_: up.set(), lambda _node, _refused: None)
     peers = {HERE: (HOST, leader_port)}
     network = Network(LocalIdentity("bench", THERE, 1, secret=SECRET), (HOST, 0), peers, receive, events)
     await network.start()

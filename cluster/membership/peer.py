@@ -20,6 +20,7 @@ class Peer:
     is_active: bool = True  # it is neither joining nor leaving
     since_ms: int = 0  # when it came up
     version: int = 0  # the newest version that its program knows; 0: the program has not said so yet
+    holds_upgrade: bool = False  # the last of its processes that said so; see upgrade.py
     clock_ms: int = 0  # its own clock in its newest envelope
     contact_ms: int = 0  # it is known to have received from this node at this time or later
     report: HealthReport | None = None  # its newest one; None: there was none yet

@@ -36,7 +36,7 @@ from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.repair.store_repair import StoreRepair
-from cluster.replication.checkpoint import StagedCheckpoint
+from cluster.replication.checkpoint import SnapshotRows, StagedCheckpoint
 from cluster.replication.envelope import (
     STATE_REPORTS,
     Batch,
@@ -54,10 +54,10 @@ from cluster.replication.state_machine import StateMachine
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import GroupOutput, Turn
-from cluster.replication.version import FIRST
+from cluster.replication.version import FIRST, STAGED_SNAPSHOTS
 from cluster.roster import Roster, State
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.types import METADATA_GROUP, transient_group_of, transient_owner_of
+from cluster.types import METADATA_GROUP, SnapshotMeta, transient_group_of, transient_owner_of
 
 TASK_PERIOD_TICKS = 500 // TICK_MS
 """Ticks between two rounds of the host's background tasks."""
@@ -76,6 +76,7 @@ class HostOptions:
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
         floor: the version that all peers are sure to know, and that a group has before this node uses it.
+        holds_upgrade, is_new_cluster: see `Upgrade`.
         processor_ms: the processor time that this process has used, and that it has waited for.
         work_clock_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
         loaded: by group, stored checkpoints that are loaded already. The host takes them out.
@@ -90,6 +91,8 @@ class HostOptions:
     marks: Mapping[int, int] = field(default_factory=dict)
     version: int = FIRST
     floor: int = FIRST
+    holds_upgrade: bool = False
+    is_new_cluster: bool = False
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
     processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
@@ -216,6 +219,7 @@ class Host:
             write=self.open.write,
             bytes_per_s_max=rate,
             messenger=messenger,
+            begin_rows=self._begin_snapshot_rows,
         )
         self.receivers = SnapshotReceivers(
             groups,
@@ -225,7 +229,14 @@ class Host:
             delete_replica=self._delete_replica,
             bytes_per_s_max=rate,
             messenger=messenger,
+            begin_rows=self._begin_snapshot_rows,
         )
+
+    def _begin_snapshot_rows(self, group: Group, meta: SnapshotMeta) -> SnapshotRows:
+        """The last release cannot read staged blocks. So while this node can go back to it, all rows stay in memory."""
+        if meta.machine_version >= STAGED_SNAPSHOTS or self.upgrade.may_write(STAGED_SNAPSHOTS):
+            return SnapshotRows(staged=group.compactor.begin_staging())
+        return SnapshotRows()
 
     def _build_runners(self, frames: EffectCodec) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger
@@ -284,7 +295,9 @@ class Host:
             self.messenger,
             self.open.flag_lease_update,
         )
-        self.upgrade = Upgrade(options.version, groups, peers)
+        self.upgrade = Upgrade(
+            options.version, groups, peers, holds=options.holds_upgrade, is_new_cluster=options.is_new_cluster
+        )
         self.session_expiry = SessionExpiry(
             groups, peers, self.transients.proxies, detector, self.health.overload
         )
@@ -538,13 +551,15 @@ class Host:
         if previous is None or previous.contacts != report.contacts:
             self._expire_sessions()  # this peer may have been the last one to vouch for a dead node
 
-    def peer_up(self, node: int, boot: int, version: int) -> None:
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool = False) -> None:
         peer = self.peers.get(node)
         if peer is None or boot < peer.boot:
             return
         if boot > peer.boot:
             self._peer_restarted(node, boot)
         peer.up, peer.ended, peer.version = True, False, max(version, FIRST)
+        peer.holds_upgrade = holds_upgrade
+        self.upgrade.note_peer(peer)
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.clock.now_ms
         self.health.detector.make_report_due(node)
         self.relay.drop_peer(node)

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from cluster.interfaces import GroupWrite, LogStore
-from cluster.packed_rows import NO_ROWS, NOT_STAGED, PackedRows, unpack_rows
+from cluster.packed_rows import NO_ROWS, NOT_STAGED, STAGED_INDEX_MIN, PackedRows, unpack_rows
 from cluster.replication.checksums import RollingHash
 from cluster.replication.incarnations import Incarnations
 from cluster.replication.origin import Origins
@@ -88,7 +88,10 @@ class Rewrite:
 
 @dataclass(slots=True)
 class SnapshotRows:
-    """The rows of a snapshot on its way: those in the `staged` blocks of the store, and then those `in_memory`."""
+    """The rows of a snapshot on its way: those in the `staged` blocks of the store, and then those `in_memory`.
+
+    Without a range from `Compactor.begin_staging`, they all stay in memory.
+    """
 
     in_memory: PackedRows = NO_ROWS
     staged: range = NOT_STAGED
@@ -101,7 +104,7 @@ class SnapshotRows:
 
     def stage(self) -> list[Entry]:
         """Give up the rows in memory, if the state is large. The caller must write these `GroupWrite.live_rows`."""
-        if self.size_bytes <= SMALL_STATE_BYTES_MAX:
+        if self.size_bytes <= SMALL_STATE_BYTES_MAX or self.staged.start < STAGED_INDEX_MIN:
             return []
         blocks, self.in_memory = self.in_memory.blocks, NO_ROWS
         start = self.staged.stop

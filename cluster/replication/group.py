@@ -91,7 +91,9 @@ class Group:
         self.incarnations = state.incarnations
         self.intake = Intake(raft)
         self.outages = self.intake.outages
-        self.agreed_version: Callable[[], int] = int  # the newest that all nodes know, or 0; see `Upgrade`
+        self.agreed_version: Callable[[], int] = (
+            int  # the newest that all nodes agree on, or 0; see `Upgrade`
+        )
         # Drops the caches that would keep the old state in memory while a snapshot loads in its place.
         self.evict_caches: Callable[[], None] = lambda: None
         self.throttle = CatchUpThrottle(raft)
@@ -709,9 +711,8 @@ class Group:
     def _upgrade_early(self) -> None:
         """The floor goes ahead of all batches. And an old version would ignore a rollback or an outage."""
         is_shard = self.id != METADATA_GROUP
-        if (rollback.ORIGIN, RESTORED_EPOCH) in self.origins.alive():
-            number = self._newest_version  # a founder has no peers
-        elif self.version < self.floor or (is_shard and self.outages.is_long):
+        is_restored = (rollback.ORIGIN, RESTORED_EPOCH) in self.origins.alive()  # a founder waits for no peer
+        if is_restored or self.version < self.floor or (is_shard and self.outages.is_long):
             number = max(self.agreed_version(), self.floor)
         else:
             number = 0

@@ -35,6 +35,7 @@ ROSTERS = RELEASE_0_4  # logs have ROSTER entries, without which no recovery can
 INCARNATIONS = RELEASE_1_0  # a group notes those of its log, and so do streams and the checkpoints of links
 OUTAGES = RELEASE_1_3  # the log of a shard says when no client could reach it
 TRUSTED_STARTS = RELEASE_1_3  # a group takes a leap of a boot epoch for the notice of a rollback
+STAGED_SNAPSHOTS = RELEASE_1_3  # the rows of a large snapshot wait in the store, beside the log
 
 _VERSION_LAYOUT = struct.Struct(">I")
 

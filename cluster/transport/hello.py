@@ -105,6 +105,7 @@ class LocalIdentity:
         mark: returns the current high-water mark of the node's store.
         discovery_reply: returns this node's reply to a given peer.
         version: the newest version that this program knows.
+        holds_upgrade: this node holds the upgrade to that version open (cluster/membership/upgrade.py).
         reached: returns the highest version that a group of this node has reached; 0: it has no groups yet.
         certificate: of this node, if the nodes speak TLS with each other.
         secret: authenticates the nodes to each other.
@@ -127,6 +128,7 @@ class LocalIdentity:
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
     secret: bytes = field(repr=False, kw_only=True)
+    holds_upgrade: bool = field(default=False, kw_only=True)
     cluster_name: str = ""
     address: str = ""
     roster: Callable[[], Roster | None] = lambda: None
@@ -176,6 +178,7 @@ def adopt_roster_in(identity: LocalIdentity, message: pb.Hello | pb.HelloReply) 
 def base_hello_reply(identity: LocalIdentity, own: DiscoveryReply) -> pb.HelloReply:
     """The part of a reply that is the same for every caller."""
     reply = pb.HelloReply(node=identity.node, boot=identity.boot, store=own.store, version=identity.version)
+    reply.holds_upgrade = identity.holds_upgrade
     if own.record is not None:
         reply.cluster_id = own.record.cluster
         reply.bootstrap_stores.extend(own.record.stores)

@@ -42,7 +42,7 @@ class ConnectionEvents:
     """What a connection reports, always in the loop's thread.
 
     Args:
-        up: (node, boot, version) both lanes are open to a process. Its program knows versions up to this one.
+        up: (node, boot, version, holds_upgrade) both lanes are open to a process; see `LocalIdentity` for the last two.
         down: (node, refused) the connection broke, or the peer's address refuses connections. A refusal is reported at
         each
             try, even if the connection was never up.
@@ -51,7 +51,7 @@ class ConnectionEvents:
         later_boot: (boot) the peer knows a process of this node with a higher boot epoch, and so ignores this one.
     """
 
-    up: Callable[[int, int, int], None]
+    up: Callable[[int, int, int, bool], None]
     down: Callable[[int, bool], None]
     refused: Callable[[int, int], None] = lambda _node, _mark: None
     later_boot: Callable[[int], None] = lambda _boot: None
@@ -235,7 +235,8 @@ class PeerConnection:
             self.is_up, self._streams = True, streams
             self._retry_now.clear()  # the retry was meant for this connection
             self._last_warning = self.refusal = ""
-            self._events.up(self.node, streams.answer.boot, streams.answer.version)
+            answer = streams.answer
+            self._events.up(self.node, answer.boot, answer.version, answer.holds_upgrade)
             if streams.answer.remembered_boot > self._identity.boot:
                 self._events.later_boot(streams.answer.remembered_boot)
             await self._send_until_broken(streams)

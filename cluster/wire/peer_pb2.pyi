@@ -105,7 +105,7 @@ class Profile(_message.Message):
     def __init__(self, name: _Optional[str] = ..., address: _Optional[str] = ..., host: _Optional[str] = ..., zone: _Optional[str] = ..., store: _Optional[str] = ...) -> None: ...
 
 class HelloReply(_message.Message):
-    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version", "revision", "roster", "address", "admitted", "answer")
+    __slots__ = ("node", "boot", "rejection", "remembered_mark", "remembered_boot", "store", "cluster_id", "bootstrap_stores", "version", "revision", "roster", "address", "admitted", "answer", "holds_upgrade")
     NODE_FIELD_NUMBER: _ClassVar[int]
     BOOT_FIELD_NUMBER: _ClassVar[int]
     REJECTION_FIELD_NUMBER: _ClassVar[int]
@@ -120,6 +120,7 @@ class HelloReply(_message.Message):
     ADDRESS_FIELD_NUMBER: _ClassVar[int]
     ADMITTED_FIELD_NUMBER: _ClassVar[int]
     ANSWER_FIELD_NUMBER: _ClassVar[int]
+    HOLDS_UPGRADE_FIELD_NUMBER: _ClassVar[int]
     node: int
     boot: int
     rejection: str
@@ -134,7 +135,8 @@ class HelloReply(_message.Message):
     address: str
     admitted: int
     answer: bytes
-    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ..., answer: _Optional[bytes] = ...) -> None: ...
+    holds_upgrade: bool
+    def __init__(self, node: _Optional[int] = ..., boot: _Optional[int] = ..., rejection: _Optional[str] = ..., remembered_mark: _Optional[int] = ..., remembered_boot: _Optional[int] = ..., store: _Optional[str] = ..., cluster_id: _Optional[str] = ..., bootstrap_stores: _Optional[_Iterable[str]] = ..., version: _Optional[int] = ..., revision: _Optional[int] = ..., roster: _Optional[bytes] = ..., address: _Optional[str] = ..., admitted: _Optional[int] = ..., answer: _Optional[bytes] = ..., holds_upgrade: _Optional[bool] = ...) -> None: ...
 
 class Envelope(_message.Message):
     __slots__ = ("to_boot", "messages", "batches", "expects", "mark", "clock_ms", "peer_messages", "reports", "beats")

@@ -26,6 +26,7 @@ DESTRUCTIVE_COMMANDS: Final = {
             "topic-permissions set", "topic-permissions clear", "vhosts delete", "limits set", "limits clear",
             "policies set", "policies delete", "links add-shovel", "links delete", "links pause", "links restart",
             "vhosts unprotect", "definitions import", "standby promote", "standby unretire", "standby forget",
+            "upgrade finish",
         )
     ),
     "get": "ack",

@@ -12,6 +12,7 @@ from node.cli.standby_report import problems as standby_problems
 from node.cli.standby_report import role_line
 from node.cli.status_tables import describe_state
 from node.cli.times import format_span
+from node.cli.upgrade_report import describe_upgrade, is_under_way
 
 QUEUES_SHOWN_MAX: Final = 10
 _COUNTS_COLUMNS: Final = 40
@@ -27,6 +28,7 @@ def summarize_status(status: Item) -> str:
         [wrap(each) for each in problems or [_all_is_well(status, is_standby=is_standby)]],
         [wrap(each) for each in warnings],
         [wrap(each) for each in _facts(status, site)],
+        [wrap(each) for each in describe_upgrade(status["upgrade"])] if is_under_way(status) else [],
         [] if is_standby else _nodes(status),
         [] if is_standby else _queues(status),
         [] if is_standby else ["For shards and memory, add --all."],

@@ -7,6 +7,7 @@ from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.output import Item, printable, table
 from node.cli.scrub_report import describe_scrub
 from node.cli.standby_report import role_line
+from node.cli.upgrade_report import describe_upgrade, is_under_way
 
 QUEUES_SHOWN_MAX = 50
 MEMORY_HOLDERS_SHOWN_MAX = 5
@@ -53,7 +54,14 @@ def render(status: Item) -> str:
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
     if any(queue["ready"] is None for queue in shown):
         parts.append("?: no replica of the shard responds")
-    return "\n".join([*parts, "", *_memory_lines(status), *_warning_lines(status), *_alarm_section(status)])
+    parts += ["", *_memory_lines(status), *_upgrade_lines(status), *_warning_lines(status)]
+    return "\n".join([*parts, *_alarm_section(status)])
+
+
+def _upgrade_lines(status: Item) -> list[str]:
+    if not is_under_way(status):
+        return []
+    return ["upgrade", *[f"  {line}" for line in describe_upgrade(status["upgrade"])], ""]
 
 
 def _scrub_lines(status: Item) -> list[str]:

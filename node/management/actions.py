@@ -48,6 +48,12 @@ class NodeActions:
         self._wake()
         return reply
 
+    def finish_upgrade(self) -> tuple[()]:
+        """Answers the query `FinishUpgrade`."""
+        self._core.host.upgrade.finish()
+        self._wake()
+        return ()
+
     async def flush_traces(self) -> None:
         """Turn all that the replicas have observed so far into trace records."""
         while self._core.observations.read():

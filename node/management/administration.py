@@ -94,7 +94,7 @@ class Administration:
             stale_change_count=None if self._core.lease.is_valid else metadata.accounts.change_count,
         )
 
-    async def _confirm_permissions(self, caller: Caller) -> None:
+    async def confirm_permissions(self, caller: Caller) -> None:
         """A node without its lease lets users in by what it knows, so that a cluster without quorum stays visible.
 
         They change nothing until the lease proves that their own accounts have not changed. A node that is merely
@@ -118,13 +118,17 @@ class Administration:
         """Wait until the cluster has reached a behaviour version, as a new one does once all nodes have connected.
 
         Raises:
-            PreconditionFailed: a node runs an older release, or is down.
+            PreconditionFailed: a node runs an older release, is down, or holds the upgrade open.
         """
         core, host = self._core, self._core.host
         # Of a relayed shard whose leader has not reported, nothing is known. It must not stop all changes.
         groups = [gid for gid, handle in host.handles.items() if gid not in core.relayed or handle.leader]
         ends_s = time.monotonic() + VERSION_WAIT_S_MAX
         while not all(core.has_version(group, version) for group in groups):
+            if host.upgrade.holders():
+                raise PreconditionFailed(
+                    "this requires the upgrade to have ended, but it is held open: run `warren upgrade finish` first"
+                )
             versions = [host.options.version, *[peer.version for peer in host.peers.values() if peer.up]]
             if min(versions) < version or time.monotonic() >= ends_s:
                 raise PreconditionFailed(
@@ -156,7 +160,7 @@ class Administration:
     ) -> None:
         """Like `change` for several commands, between which no other comes. The condition guards them all."""
         await self._admit(commands_by_text.values())
-        await self._confirm_permissions(caller)
+        await self.confirm_permissions(caller)
         had_links = bool(self._core.metadata.links)
         pending = Replies(self._context.requests, METADATA_GROUP, caller.name)
         for text, command in commands_by_text.items():
@@ -196,7 +200,7 @@ class Administration:
 
         With `is_growth`, their memory is charged. Raises ResourceError at the first that has no room.
         """
-        await self._confirm_permissions(caller)
+        await self.confirm_permissions(caller)
         if count:
             await self.record(caller, Detail("definitions", "imported", text=text))
         had_links = bool(self._core.metadata.links)
@@ -352,7 +356,7 @@ class Administration:
             count: tells from the reply how many messages the command has affected.
             queue: the one that the command names; see `check_not_moved`.
         """
-        await self._confirm_permissions(caller)
+        await self.confirm_permissions(caller)
         if queue is not None:
             self.check_not_moved(queue)
 
@@ -443,7 +447,7 @@ class Administration:
                 own = partial(command, uid=uid, resume=reply)
             return Rejection.NO_QUEUE
 
-        await self._confirm_permissions(caller)
+        await self.confirm_permissions(caller)
         await self.record(caller, detail)
         replies: list[object] = []
         for start in range(0, len(uids), at_once):
@@ -504,7 +508,7 @@ class Administration:
             raise UnansweredError(
                 "this node reaches no majority, so nothing was changed: see `warren status`"
             )
-        await self._confirm_permissions(caller)
+        await self.confirm_permissions(caller)
         await self.catch_up()  # an old roster may seem to have the change already
         if change(host.roster) == host.roster:
             return host.roster

@@ -161,6 +161,26 @@ class WarningStatus:
 
 
 @dataclass(slots=True, frozen=True)
+class UpgradeStatus:
+    """The upgrade from the last release. The lists but `cures` have the names of nodes.
+
+    Args:
+        not_held_by: those that run this release without `hold_upgrade`, while others have it.
+        older: those that run the last release.
+        obstacle: why the upgrade cannot be finished now.
+        cures: what this release corrects only when the upgrade has ended.
+    """
+
+    state: Literal["held", "waiting", "finished"] = "finished"
+    held_by: list[str] = field(default_factory=list)
+    not_held_by: list[str] = field(default_factory=list)
+    older: list[str] = field(default_factory=list)
+    down: list[str] = field(default_factory=list)
+    obstacle: str | None = None
+    cures: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True, frozen=True)
 class NodeStatus:
     """`/status` without the queues. `failures_tolerated`: how many more nodes can fail without an outage.
 
@@ -187,6 +207,7 @@ class NodeStatus:
     standby: dict[str, Any] | None = None
     memory: list[dict[str, Any]] = field(default_factory=list)
     scrub: dict[str, Any] | None = None  # this node's row of `GET /api/cluster/disks/scrub`
+    upgrade: UpgradeStatus | None = None  # None: the node is no member yet
 
     def row(self) -> dict[str, Any]:
         """`asdict` would copy `memory`, which takes longer than all the rest."""

@@ -33,7 +33,7 @@ LONG_POLL_MS: Final = int(1000 * LATE_PEER_TIMEOUT_S) // 2
 """An owner holds its answer for so long. If it took longer, it could count as unreachable, and so as stopped."""
 UPGRADE_REFUSAL: Final = (
     "a node of the earlier release would drop the messages that wait for this link: "
-    "change its source or its topics when all nodes are upgraded"
+    "change its source or its topics when the upgrade has ended"
 )
 
 

@@ -222,6 +222,7 @@ class CoreStatus:
             last_backup_ms=last_backup_ms(view.metadata),
             warnings=self._warnings(),
             standby=self._standbys.describe(),
+            upgrade=view.cluster.upgrade(),
         )
 
     def alarms(self) -> list[AlarmStatus]:

@@ -192,6 +192,7 @@ class Bootstrap:
             address=str(self._address or ""),
             roster=lambda: local.roster,
             on_roster=local.adopt,
+            holds_upgrade=config.hold_upgrade,
         )
 
     @property

@@ -54,6 +54,7 @@ def make_core(
     now_ms: int,
     loaded: dict[int, StagedCheckpoint],
     memory_bytes: int,
+    is_new_cluster: bool = False,
 ) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
@@ -67,6 +68,8 @@ def make_core(
         marks=dict(marks),
         version=NEWEST,
         floor=FLOOR,
+        holds_upgrade=config.hold_upgrade,
+        is_new_cluster=is_new_cluster,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
         processor_ms=processor_ms,
         work_clock_ns=time.perf_counter_ns,

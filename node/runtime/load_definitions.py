@@ -123,6 +123,8 @@ async def load(
                 await _import(core, administration, file, plan)
         except PreconditionFailed:
             awaited = "all nodes to be up, and to run this release"
+            if core.host.upgrade.holders():
+                awaited = "the end of the upgrade, which is held open"
         except UnansweredError:
             awaited = "a majority of the nodes"
         except Exception:

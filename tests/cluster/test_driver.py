@@ -32,8 +32,8 @@ class RecordingCore:
     def persisted(self, number: int, late_turns: object) -> None:
         self._record(f"persisted {number}")
 
-    def peer_up(self, node: int, boot: int, version: int) -> None:
-        self._record(f"up {node} {boot} {version}")
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool) -> None:
+        self._record(f"up {node} {boot} {version} {holds_upgrade}")
 
     def peer_down(self, node: int, *, refused: bool) -> None:
         self._record(f"down {node} {refused}")
@@ -97,13 +97,13 @@ def test_inputs_of_one_pass_are_one_turn() -> None:
         driver = Shells(core).driver
         driver.receive(Envelope(2, 1, 1))
         driver.persisted(7, {})
-        driver.peer_up(3, 9, 4)
+        driver.peer_up(3, 9, 4, True)
         driver.peer_down(3, refused=True)
         await asyncio.sleep(0)
         await asyncio.sleep(0)
         return core.calls
 
-    assert asyncio.run(run()) == ["receive 2", "persisted 7", "up 3 9 4", "down 3 True", "flush"]
+    assert asyncio.run(run()) == ["receive 2", "persisted 7", "up 3 9 4 True", "down 3 True", "flush"]
 
 
 def test_tick_closes_clients_while_the_turn_waits_for_the_peers() -> None:

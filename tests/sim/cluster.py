@@ -1,7 +1,7 @@
 """A simulated cluster of whole nodes, and client connections to them: bytes in, bytes out, no sockets."""
 
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from typing import Any
 
@@ -218,6 +218,7 @@ class SimCluster:
         self._conns = 0
         self._started: set[int] = set()
         self.programs: dict[int, int] = {}  # by node: the version of its later processes, if not the newest
+        self.holders: Container[int] = ()  # their processes of this program hold the upgrade open
         self._first_version = old_version if is_upgraded else NEWEST
         self._chance = random.Random(f"shells of {seed}")
         self.first_roster = roster = roster_of(nodes, shards, replicas)
@@ -280,6 +281,7 @@ class SimCluster:
         is_first = sim.id in self.first_roster.members and sim.id not in self._started
         self._started.add(sim.id)
         sim.version = self._first_version if is_first else self.programs.get(sim.id, NEWEST)
+        sim.holds_upgrade = sim.id in self.holders and sim.version == NEWEST
         sim.reached = lambda: 0
         pace = Pace(random.Random(f"pace of {sim.id} at {sim.boot}, {limits.faults}"), limits.pause_chances)
         options = HostOptions(
@@ -291,6 +293,7 @@ class SimCluster:
             silent_ms_max=limits.silent_ms_max,
             version=sim.version,
             floor=FLOOR if sim.version > FLOOR else FIRST,
+            holds_upgrade=sim.holds_upgrade,
             dead_node_ms=limits.dead_node_ms,
             work_clock_ns=pace.work_clock_ns if pace.chance else int,
         )

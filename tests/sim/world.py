@@ -39,7 +39,7 @@ class Process(Protocol):
     def broadcast_if_stalled(self, now_ms: int) -> bool: ...
     def flush(self, now_ms: int) -> Any: ...
     def persisted(self, number: int, late_turns: Mapping[int, int]) -> None: ...
-    def peer_up(self, node: int, boot: int, version: int) -> None: ...
+    def peer_up(self, node: int, boot: int, version: int, holds_upgrade: bool = False) -> None: ...
     def peer_down(self, node: int, *, refused: bool) -> None: ...
 
 
@@ -78,6 +78,7 @@ class SimNode:
     sync_fails: bool = False  # the next one will
     is_disk_stalled: bool = False  # no sync ends
     version: int = FIRST  # the newest one that the program on it knows
+    holds_upgrade: bool = False  # its setting, which a process reads at its start
     last_words: str = ""  # of the last process that was older than the data
     reached: Callable[[], int] = lambda: 0  # the highest version that a group of its process has come to
     doom: int | None = (
@@ -290,7 +291,7 @@ class World:
         self.note(f"n{node}", "link up", f"n{peer}")
         self.touched[node] = sim
         self.rouse(sim)
-        sim.process.peer_up(peer, other.boot, other.version)
+        sim.process.peer_up(peer, other.boot, other.version, other.holds_upgrade)
         self.wake(sim)
 
     def pause(self, node: int) -> None:

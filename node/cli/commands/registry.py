@@ -49,6 +49,7 @@ GROUPS: Final[dict[str, dict[str, tuple[str, ...]]]] = {
     "change the cluster": {
         "node.cli.commands.members:add_members": ("nodes", "drain", "undrain", "replicas"),
         "node.cli.commands.disks:add_disks": ("disks",),
+        "node.cli.commands.upgrade:add_upgrade": ("upgrade",),
     },
     "back up, recover and migrate": {
         "node.cli.commands.backup:add_backup": ("backup",),

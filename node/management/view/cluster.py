@@ -12,9 +12,10 @@ from cluster.recovery.survey import Loss
 from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group, Handle
 from cluster.roster import Member, Roster, State, node_name_of
-from node.management.interfaces import MemberStatus, ReplicaStatus, ShardStatus
+from node.management.interfaces import MemberStatus, ReplicaStatus, ShardStatus, UpgradeStatus
 from node.management.processes import fold_members, fold_replicas
 from node.management.view.live import GroupState
+from node.management.view.upgrade import describe_upgrade
 
 
 class ClusterView:
@@ -30,6 +31,9 @@ class ClusterView:
     @property
     def roster(self) -> Roster:
         return self._host.roster
+
+    def upgrade(self) -> UpgradeStatus:
+        return describe_upgrade(self._host)
 
     def own_state(self) -> State:
         member = self._membership.member

@@ -22,7 +22,7 @@ from tests.rosters import roster_of
 
 HOST = "127.0.0.1"
 RECORD = BootstrapRecord("c1", ("s1", "s2"))
-QUIET = ConnectionEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
+QUIET = ConnectionEvents(lambda _node, _boot, *_: None, lambda _node, _refused: None)
 ROOT = Path(__file__).parents[3]
 FIRST_ROSTER = roster_of(1, 1)
 
@@ -60,7 +60,7 @@ class End:
         self.ups: list[tuple[int, int]] = []
         self.downs: list[tuple[int, bool]] = []
         events = ConnectionEvents(
-            lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
+            lambda peer, peer_boot, *_: self.ups.append((peer, peer_boot)),
             lambda peer, refused: self.downs.append((peer, refused)),
         )
         identity = LocalIdentity(cluster, node, boot, secret=secret)

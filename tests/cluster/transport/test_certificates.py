@@ -23,7 +23,7 @@ class Pair:
     def __init__(self, one: PeerCertificate | None, two: PeerCertificate | None) -> None:
         self.up: list[int] = []
         self._events = ConnectionEvents(
-            lambda node, _boot, _version: self.up.append(node), lambda _node, _refused: None
+            lambda node, _boot, *_: self.up.append(node), lambda _node, _refused: None
         )
         self._first = LocalIdentity("c", 1, 11, certificate=one, secret=SECRET)
         self._second = replace(self._first, node=2, boot=22, certificate=two)

@@ -30,7 +30,7 @@ class Moved:
             {2: ("127.0.0.1", old_port)},
             lambda _envelope: None,
             ConnectionEvents(
-                lambda _node, _boot, _version: None, lambda _node, refused: self.downs.append(refused)
+                lambda _node, _boot, *_: None, lambda _node, refused: self.downs.append(refused)
             ),
         )
         self.two = Network(
@@ -38,9 +38,7 @@ class Moved:
             ("127.0.0.1", two_port),
             {1: ("127.0.0.1", one_port)},
             lambda _envelope: None,
-            ConnectionEvents(
-                lambda node, _boot, _version: self.ups.append(node), lambda _node, _refused: None
-            ),
+            ConnectionEvents(lambda node, _boot, *_: self.ups.append(node), lambda _node, _refused: None),
         )
 
     async def start(self) -> None:
@@ -98,9 +96,7 @@ def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) ->
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         ups: list[int] = []
-        events = ConnectionEvents(
-            lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None
-        )
+        events = ConnectionEvents(lambda node, _boot, *_: ups.append(node), lambda _node, _refused: None)
         one = LocalIdentity("c", 1, 11, certificate=certificate("n1", here[0]), secret=SECRET)
         two = LocalIdentity("c", 2, 22, certificate=certificate("n2", old_host), secret=SECRET)
         networks = [
@@ -125,7 +121,7 @@ def test_node_is_dead_although_another_one_listens_where_it_called_from() -> Non
         ups: list[int] = []
         deaths: list[int] = []
         events = ConnectionEvents(
-            lambda node, _boot, _version: ups.append(node),
+            lambda node, _boot, *_: ups.append(node),
             lambda node, refused: deaths.append(node) if refused else None,
         )
         one, two = [

@@ -65,7 +65,7 @@ async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Pee
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     ups: list[int] = []
-    events = ConnectionEvents(lambda _node, boot, _version: ups.append(boot), lambda _node, _refused: None)
+    events = ConnectionEvents(lambda _node, boot, *_: ups.append(boot), lambda _node, _refused: None)
     connection = PeerConnection(LocalIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
     connection.start()
     try:

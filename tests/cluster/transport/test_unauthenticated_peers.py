@@ -217,7 +217,7 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
             ("127.0.0.1", ports[1]),
             {1: ("127.0.0.1", ports[0])},
             receive,
-            ConnectionEvents(lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None),
+            ConnectionEvents(lambda node, _boot, *_: ups.append(node), lambda _node, _refused: None),
         )
         await two.start()
         await one.network.start()

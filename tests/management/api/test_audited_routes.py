@@ -126,6 +126,7 @@ WITHOUT_A_STEP = {
     "it needs a cluster, and its own test looks for the record": (
         *("DELETE mqtt/sessions/v/c", "DELETE mqtt/retained/v/t", "POST cluster/recovery"),
         *("POST queues/v/q/move", "DELETE queues/v/q/move", "DELETE links/v/c/n/former-sources"),
+        "POST cluster/upgrade/finish",
     ),
 }
 
