@@ -13,6 +13,7 @@ from tests.compatibility.releases import check_out_or_skip, program
 STEP_MESSAGES = 100
 """So many messages are confirmed in each mix of old and new nodes."""
 KEPT = [b"%d" % number for number in range(20)]
+HOLD_LINE = "hold_upgrade = true\n"
 _SECRET_LINE = f'cluster_secret = "{SECRET}"\n'
 
 
@@ -51,6 +52,12 @@ def old_cluster[C: Cluster](cluster: C, release: str) -> C:
         if release == "0.1.0":
             node.file.write_text(node.file.read_text().replace(_SECRET_LINE, ""))
     return cluster
+
+
+def set_program(node: Node, wanted: tuple[str, ...], *, holds: bool = False) -> None:
+    """For its next start. The last release refuses the setting that holds an upgrade."""
+    node.program = wanted
+    node.file.write_text(node.file.read_text().replace(HOLD_LINE, "") + (HOLD_LINE if holds else ""))
 
 
 def start_new(cluster: Cluster, nodes: list[Node]) -> None:

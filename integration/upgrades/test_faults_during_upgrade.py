@@ -1,4 +1,4 @@
-"""Random faults meet a rolling upgrade from the newest release, under traffic of all five protocols.
+"""Random faults meet an upgrade from the newest release, rolling or held open, under traffic of all five protocols.
 
 A seed decides the order of the nodes, a rollback, and each fault's kind, victim and length. It does not decide how the
 processes are scheduled. TEST_UPGRADE_SEEDS="7 8" runs other seeds, and `pytest -s` prints the faults and the figures.
@@ -25,7 +25,7 @@ from integration.mqtt.cluster import CuttableMqttCluster
 from integration.mqtt.device import V3, V5
 from integration.mqtt.fleet import Roamer
 from integration.nothing_lost import STILL_S, connected
-from integration.upgrades.rolling import check_upgraded, store
+from integration.upgrades.rolling import check_upgraded, set_program, store
 from integration.upgrades.round_trips import Amqp10RoundTrips, StompRoundTrips, StreamRoundTrips, stomp_port
 from node.broker.version import Behaviour
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
@@ -144,15 +144,20 @@ class FaultyUpgrade(nothing_lost.Run):
         if self._random.random() < 0.5:
             steps.insert(2, (nodes[0], nodes[0].program))
             steps.append((nodes[0], PROGRAM))
+        return self._roll(nodes, steps)
+
+    def _roll(
+        self, nodes: list[Node], steps: list[tuple[Node, tuple[str, ...]]], *, holds: bool = False
+    ) -> int:
         self._wait_well()
         for node, wanted in steps:
             with self._fault([each for each in nodes if each is not node]):
-                self._change_program(node, wanted)
+                self._change_program(node, wanted, holds=holds)
             with self._fault(nodes):
                 pass
         return 2 * len(steps)
 
-    def _change_program(self, node: Node, wanted: tuple[str, ...]) -> None:
+    def _change_program(self, node: Node, wanted: tuple[str, ...], *, holds: bool) -> None:
         """Either program may be killed too: the former one in place of its stop, and the next one as it starts."""
         killed = self._random.choice(("neither", "former", "next"))
         print(f"  {node.name} gets {_name(wanted)}; killed: {killed}")
@@ -160,7 +165,7 @@ class FaultyUpgrade(nothing_lost.Run):
             node.kill()
         else:
             assert node.stop() == 0, node.log()
-        node.program = wanted
+        set_program(node, wanted, holds=holds)
         node.start()
         if killed == "next":
             time.sleep(self._random.uniform(0.1, 3.0))
@@ -227,6 +232,23 @@ class FaultyUpgrade(nothing_lost.Run):
         assert wait_for(lambda: not stuck(), READY_S_MAX), (stuck(), self._others.reasons())
 
 
+class FaultyHeldUpgrade(FaultyUpgrade):
+    """All nodes are upgraded and held, go back, and are held again. A last fault meets the end of the upgrade."""
+
+    def _upgrade(self) -> int:
+        old, count = self.cluster.nodes[0].program, 0
+        for wanted in (PROGRAM, old, PROGRAM):
+            nodes = self._random.sample(self.cluster.nodes, len(self.cluster.nodes))
+            count += self._roll(nodes, [(node, wanted) for node in nodes], holds=wanted == PROGRAM)
+            if wanted == PROGRAM:
+                assert {node.status()["upgrade"]["state"] for node in nodes} == {"held"}
+        done = self._random.choice(nodes).command("upgrade", "finish", "--yes")
+        assert done.returncode == 0, done.stderr
+        with self._fault(nodes):
+            pass
+        return count + 1
+
+
 def _name(running: tuple[str, ...]) -> str:
     return "the present program" if running == PROGRAM else NEWEST
 
@@ -235,8 +257,9 @@ def _name(running: tuple[str, ...]) -> str:
 @pytest.mark.timeout(900)
 @not_relayed("the release does not keep its shards on storage nodes")
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("story", [FaultyUpgrade, FaultyHeldUpgrade], ids=["rolling", "held"])
 def test_nothing_is_lost_and_the_upgrade_ends(
-    tmp_path: Path, caplog: pytest.LogCaptureFixture, seed: int
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, story: type[FaultyUpgrade], seed: int
 ) -> None:
     """An even seed has more nodes than replicas, so that the two programs also relay for each other."""
     caplog.set_level(logging.CRITICAL, "pika")  # it logs seven lines for each refused connection
@@ -250,7 +273,7 @@ def test_nothing_is_lost_and_the_upgrade_ends(
         assert {node.status()["version"] for node in cluster.nodes} == {NEWEST}
         store(cluster.nodes[0])
         others = OtherProtocols(cluster.nodes, stack)
-        result = asyncio.run(FaultyUpgrade(cluster, others, seed).main())
+        result = asyncio.run(story(cluster, others, seed).main())
         print(result.line(), others.confirmed())
         assert result.errors == []
         others.check()

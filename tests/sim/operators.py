@@ -3,7 +3,10 @@
 import random
 from typing import TYPE_CHECKING, Any
 
+from cluster.packed_rows import STAGED_INDEX_MIN
 from cluster.replication import compactor
+from cluster.replication.version import FLOOR
+from cluster.roster import NODE_ID_MAX
 from cluster.types import METADATA_GROUP, Entry, EntryKind
 from node.broker.metadata import changes
 from node.broker.metadata.effects import PolicyChanged
@@ -13,7 +16,8 @@ from node.broker.version import NEWEST
 from node.control import hollower
 from node.core import NodeCore
 from node.session.pending_requests import Script, Task
-from tests.node.parts import handles_of, requests_of
+from tests.node.parts import handles_of, host_of, requests_of
+from tests.sim.checks.history import Violation
 from tests.sim.part import Part
 from tests.sim.world import SimNode
 
@@ -21,6 +25,9 @@ if TYPE_CHECKING:
     from tests.sim.run import Run
 
 UPGRADE_MS_MAX = 400
+HOLD_MS_MAX = 1_500
+SWITCH_MS_MAX = 200
+FINISH_MS = 100
 POLICY_MS_MAX = 300
 HARMLESS: dict[str, Any] = {
     "max-length": 1_000_000,
@@ -70,6 +77,67 @@ class RollingUpgrade(Part):
 
     def settle(self) -> None:
         self.run.finish_upgrade()
+
+
+class HeldUpgrade(RollingUpgrade):
+    """Each node holds the upgrade open, and changes its program back and forth, until an operator finishes it."""
+
+    def __init__(self, run: Run, rng: random.Random) -> None:
+        super().__init__(run, rng, FLOOR)
+        self._is_finishing = False
+
+    def watch(self) -> None:
+        self.run.cluster.holders = range(NODE_ID_MAX)
+        self.run.world.on_flush.append(self._check_way_back)
+
+    def play(self) -> None:
+        super().play()
+        if self._rng.random() < 0.5:
+            self.run.world.after(self._rng.randint(1, HOLD_MS_MAX), self._begin_finish)
+
+    def _restart(self) -> None:
+        run = self.run
+        if self._is_finishing:
+            super()._restart()
+        elif run.is_failing:
+            sim = self._rng.choice(list(run.world.nodes.values()))
+            run.cluster.programs[sim.id] = self._rng.choice((FLOOR, NEWEST, NEWEST))
+            run.changes["returns to the last release"] += run.cluster.programs[sim.id] < sim.version
+            run.world.crash(sim.id)
+            run.faults.start(sim.id)
+            run.world.after(self._rng.randint(1, SWITCH_MS_MAX), self._restart)
+
+    def _check_way_back(self, sim: SimNode, turn: Any) -> None:
+        if self._is_finishing:
+            return
+        if sim.reached() > FLOOR:
+            raise Violation("no way back", f"n{sim.id} has come to version {sim.reached()}")
+        if sim.version == NEWEST:
+            for write in turn.writes:
+                if write.install_staged or any(entry.index >= STAGED_INDEX_MIN for entry in write.live_rows):
+                    raise Violation("no way back", f"n{sim.id} stages a snapshot of group {write.group}")
+
+    def _begin_finish(self) -> None:
+        if not self._is_finishing:
+            self._is_finishing = True
+            self.run.cluster.programs.clear()
+            self._finish()
+
+    def _finish(self) -> None:
+        """The operator repeats the command until it has worked."""
+        world = self.run.world
+        hosts = {node: host_of(self.run.cluster.cores[node]) for node in self.run.cluster.running()}
+        if not any(host.upgrade.reached == NEWEST for host in hosts.values()):
+            for node, host in hosts.items():
+                host.upgrade.finish()
+                world.wake(world.nodes[node])
+            world.after(FINISH_MS, self._finish)
+
+    def settle(self) -> None:
+        self.run.cluster.programs.clear()
+        super().settle()
+        with self.run.step_of_its_own():
+            self._begin_finish()
 
 
 class Policies(Part):

@@ -40,7 +40,7 @@ from tests.sim.links.part import Links
 from tests.sim.memory.part import SmallMemory
 from tests.sim.moves import BusyMoves, Moves, Tour
 from tests.sim.mqtt.part import Mqtt
-from tests.sim.operators import Hollowing, Policies, RollingUpgrade
+from tests.sim.operators import HeldUpgrade, Hollowing, Policies, RollingUpgrade
 from tests.sim.part import Part
 from tests.sim.play import Play
 from tests.sim.protocols.local_readers import LocalReaders
@@ -215,12 +215,14 @@ NOT_ON_TOUR = {
 """They make way, so that a tour costs no more than another seed."""
 
 
-def drawn(seed: int) -> set[str]:
+def drawn(seed: int, *, is_held: bool = False) -> set[str]:
     names = {
         name for name, each in FEATURES.items() if random.Random(f"{name} in {seed}").random() < each.chance
     }
     if seed % TOUR_EVERY in TOUR_RESTS:
         names = names - NOT_ON_TOUR | _draw_tour(seed)
+    if is_held:
+        names = names - {"calm"} | {"upgrade", "held"}
     if "upgrade" in names:  # their parts need the newest release from the start
         names -= {"AMQP 1.0 shovels", "stream protocol", "late commits", "unique jobs", "small memory"}
         names -= {"shared ids", "missing targets", "full targets", "long stops"}
@@ -352,7 +354,7 @@ def _of_operators(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         may_switch = not (run.is_calm or run.is_upgraded or run.mode == "liveness")
         yield (PlannedSwitch if may_switch and "planned switch" in names else Standby)(run, pause_ms_max=300)
     if run.is_upgraded:
-        yield RollingUpgrade(run, rng, since)
+        yield HeldUpgrade(run, rng) if "held" in names else RollingUpgrade(run, rng, since)
 
 
 def run(seed: int, *, keep_trace: bool = False) -> Report:

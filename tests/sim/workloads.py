@@ -199,6 +199,10 @@ WORKLOADS: dict[str, Workload] = {
         "each seed draws its own mix of all features, and its mode",
         lambda seed, _, keep: swarm.run(seed, keep_trace=keep),
     ),
+    "held": _mix(
+        "the mixes of the swarm, while nodes go back and forth in an upgrade that is held open",
+        lambda seed, _: swarm.staged(seed, swarm.drawn(seed, is_held=True)),
+    ),
     "queues": _mix("the features of queues, while the members change", queues, MODES),
     "fixed": _mix("the same with fixed members, and denser faults", fixed, MODES),
     "mqtt": _mix("MQTT's clients; odd seeds have fixed members", mqtt, MODES),

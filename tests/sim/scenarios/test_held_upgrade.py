@@ -1,0 +1,92 @@
+"""An upgrade that a node holds open stays at the floor, until it is finished or no member holds it any more."""
+
+import pytest
+
+from cluster.replication.version import FLOOR
+from node.broker.version import NEWEST
+from tests.node.parts import handles_of, host_of
+from tests.sim.cluster import SimCluster
+from tests.sim.steps import client_of, consume, declare, publish, until, wait
+from tests.sim.workloads import Case
+from tests.sweeps import sweep
+
+
+def held(holders: set[int]) -> SimCluster:
+    """All nodes have come from the last release."""
+    cluster = SimCluster(1, 3, 2, is_upgraded=True)
+    cluster.holders = holders
+    wait(cluster, 2_000)
+    for node in (1, 2, 3):
+        restart(cluster, node)
+    return cluster
+
+
+def restart(cluster: SimCluster, node: int) -> None:
+    cluster.crash(node)
+    cluster.world.start(node)
+    wait(cluster, 3_000)
+
+
+def finish(cluster: SimCluster) -> None:
+    for node in cluster.running():
+        host_of(cluster.cores[node]).upgrade.finish()
+        cluster.world.wake(cluster.world.nodes[node])
+
+
+def versions(cluster: SimCluster) -> set[int]:
+    return {each.version for node in cluster.running() for each in handles_of(cluster.cores[node]).values()}
+
+
+@pytest.mark.parametrize("holder", [1, 2, 3])
+def test_one_node_holds_all_groups_until_it_lets_go(holder: int) -> None:
+    cluster = held({holder})
+    assert versions(cluster) == {FLOOR}
+    cluster.holders = ()
+    restart(cluster, holder)
+    assert versions(cluster) == {NEWEST}
+
+
+@pytest.mark.parametrize("obstacle", ["down", "older"])
+def test_finish_that_could_not_act_does_nothing_later(obstacle: str) -> None:
+    cluster = held({1, 2, 3})
+    cluster.crash(3)
+    if obstacle == "older":
+        cluster.programs[3] = FLOOR
+        cluster.world.start(3)
+    wait(cluster, 3_000)
+    finish(cluster)
+    wait(cluster, 1_000)
+    cluster.programs.clear()
+    restart(cluster, 3)
+    assert versions(cluster) == {FLOOR}
+
+
+def test_shards_follow_the_metadata_although_all_nodes_restart_with_the_hold_and_one_stays_down() -> None:
+    cluster = held({1, 2, 3})
+    declare(cluster, client := client_of(cluster, 1), "q", durable=True)
+    assert publish(cluster, client, "q", 5) == [True] * 5
+    finish(cluster)
+    until(cluster, lambda: NEWEST in versions(cluster))
+    assert FLOOR in versions(cluster)
+    for node in (1, 2, 3):
+        cluster.crash(node)
+    for node in (2, 3):
+        cluster.world.start(node)
+    wait(cluster, 10_000)
+    assert versions(cluster) == {NEWEST}
+    assert len(consume(cluster, 2, "q")) == 5
+
+
+def test_idle_cluster_is_finished_at_once() -> None:
+    cluster = held({1, 2, 3})
+    wait(cluster, 30_000)
+    assert host_of(cluster.cores[1]).idle_mode.is_deep
+    finish(cluster)
+    wait(cluster, 500)
+    assert versions(cluster) == {NEWEST}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", sweep(range(1, 21), sample=range(1, 4)))
+def test_nodes_go_back_and_forth_among_faults(seed: int) -> None:
+    assert not Case("held", "safety", seed).run().failure
