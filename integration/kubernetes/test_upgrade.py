@@ -1,5 +1,6 @@
 """Helm takes a cluster that is in use from the chart and the program of the last release to the present ones."""
 
+import json
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -65,3 +66,24 @@ def test_rolling_upgrade_loses_nothing_although_an_old_pod_is_killed(blank: Rele
     assert versions(blank) == [present.__version__] * len(PODS)
     reached = f"has reached version {NEWEST_BEHAVIOUR:d}:"
     blank.kubernetes.wait_until("the upgrade has ended", lambda: reached in blank.kubectl("logs", PODS[-1]))
+
+
+def test_held_upgrade_is_rolled_back_to_the_last_release_and_then_finished(
+    blank: Release, sources: Path
+) -> None:
+    def hold() -> None:
+        assert "warren upgrade finish" in blank.deploy(SMALL, "--set=settings.hold_upgrade=true")
+        blank.wait_healthy()
+        assert json.loads(blank.warren("upgrade", "--json"))["state"] == "held"
+
+    blank.deploy(SMALL, f"--set=image.tag={OLD_TAG}", chart=sources / "deploy/helm/warren")
+    blank.wait_healthy()
+    with blank.traffic("held-back-held-finished") as figures:
+        hold()
+        blank.helm("rollback", "1")
+        blank.wait_healthy()
+        assert versions(blank) == [NEWEST] * len(PODS)
+        hold()
+        blank.warren("upgrade", "finish", "--yes")
+    assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
+    assert json.loads(blank.warren("upgrade", "--json"))["state"] == "finished"

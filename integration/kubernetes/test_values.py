@@ -48,7 +48,6 @@ def test_upgrade_from_the_chart_of_the_last_release(kubernetes: Kubernetes, tmp_
     release.deploy(values, "--set=image.tag=absent,image.pullPolicy=Never", chart=chart)
     release.deploy("--reuse-values")
     assert release.get("statefulset", FULL_NAME)["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 0
-    release.delete_pods(*release.pods())
     release.wait_healthy()
     assert [len(release.status(pod)["shards"]) for pod in release.pods().values()] == [1 + 8] * 3
     release.helm("uninstall")

@@ -332,7 +332,8 @@ def test_chart_takes_every_setting_that_it_does_not_set_itself() -> None:
     """deploy/helm/warren/values.schema.json lists them under `settings`, so that Helm refuses a typing error."""
     chart = ROOT / "deploy/helm/warren"
     taken = json.loads((chart / "values.schema.json").read_text())["properties"]["settings"]["properties"]
-    own = re.findall(r'(?:name: |"variable" ")WARREN_(\w+)', (chart / "templates/_node.tpl").read_text())
+    templates = "".join(file.read_text() for file in chart.glob("templates/_*.tpl"))
+    own = re.findall(r'(?:name: |"variable" ")WARREN_(\w+)', templates)
     names = {*taken, *map(str.lower, own)}
     files = {f"{name}_file" for name in SECRETS if name not in map(str.lower, own)}
     assert names == set(Config.model_fields) | files

@@ -18,6 +18,7 @@ Json = dict[str, Any]
 KINDS = {
     "v1": {
         "configmaps": "ConfigMap",
+        "persistentvolumeclaims": "PersistentVolumeClaim",
         "secrets": "Secret",
         "services": "Service",
         "serviceaccounts": "ServiceAccount",

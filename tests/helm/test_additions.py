@@ -131,7 +131,8 @@ podLabels: {team: mq, build: 20260101123456, mesh: false, app.kubernetes.io/name
     assert labels.items() >= (SELECTOR | {"team": "mq", "build": "20260101123456", "mesh": "false"}).items()
     del installed.objects["Secret/sh.helm.release.v1.shop.v1"]
     for name, each in installed.objects.items():
-        assert each.get("spec", {}).get("selector") == plain.objects[name].get("spec", {}).get("selector")
+        if each["kind"] != "Job":  # its name depends on the values
+            assert each.get("spec", {}).get("selector") == plain.objects[name].get("spec", {}).get("selector")
         assert (each["metadata"]["labels"]["team"], each["metadata"]["labels"]["mesh"]) == ("all", "true")
     assert installed.stateful_set["volumeClaimTemplates"] == plain.stateful_set["volumeClaimTemplates"]
 
@@ -161,9 +162,30 @@ def test_no_label_is_written_twice() -> None:
 def test_digest_is_in_every_container(tag: str, image: str) -> None:
     values = f"--set=image.digest={DIGEST},image.tag={tag}"
     rendered = render(*CASES["all"], "--set=cluster.existingSecret=", values)
-    containers = ("warren", "zone", "restore", "backup", "scale", "secrets", "message")
+    containers = ("warren", "zone", "restore", "backup", "scale", "rollout", "secrets", "message")
     assert dict(re.findall(r'- name: (\w+)\n +image: "(.*)"', rendered)) == dict.fromkeys(containers, image)
     assert ("A change of image.tag alone upgrades nothing" in install(values).notes) == bool(tag)
+
+
+@pytest.mark.parametrize("repository", ["team/warren", "ghcr.io/team/warren", "localhost:5000/team/warren"])
+def test_global_registry_and_pull_secrets_reach_every_pod(repository: str) -> None:
+    values = "global.imageRegistry=mirror.example.com/all,global.imagePullSecrets={mirror},imagePullSecrets[0].name=own"
+    rendered = render(*CASES["all"], f"--set={values},image.repository={repository},cluster.existingSecret=")
+    assert set(re.findall(r'image: "(.*):', rendered)) == {"mirror.example.com/all/team/warren"}
+    secrets = re.findall(r"imagePullSecrets:\n +- name: mirror\n +- name: own\n", rendered)
+    assert len(secrets) == len(re.findall(r"(?m)^ +containers:$", rendered))
+
+
+def test_extra_objects_are_a_list_or_a_template() -> None:
+    rule = {
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "a"},
+        "data": {"a": "{{ .Release.Name }}"},
+    }
+    assert install_with(extraObjects=[rule]).objects["ConfigMap/a"]["data"] == rule["data"]
+    assert install_with(extraObjects=json.dumps([rule])).objects["ConfigMap/a"]["data"] == {"a": "shop"}
+    assert "needs apiVersion" in refusal("template", str(CHART), "--set=extraObjects[0].kind=Secret")
 
 
 def test_dashboard_is_the_one_of_the_manual() -> None:

@@ -39,6 +39,7 @@ def test_job_has_a_deadline(values: str, deadline_s: int | None) -> None:
 def test_account_of_the_job(values: str, account: str, accounts: Json) -> None:
     installed = install("--set", f"{TO_S3},{values}")
     made = [each["metadata"] for each in installed.objects.values() if each["kind"] == "ServiceAccount"]
+    made = [each for each in made if each["name"] != "shop-warren-rollout"]
     assert {each["name"]: each["annotations"].get("role") for each in made} == accounts
     assert pod_of(installed.objects["CronJob/shop-warren-backup"])["serviceAccountName"] == account
     assert ("the nodes can too" in installed.notes) == (account == installed.pod["serviceAccountName"])

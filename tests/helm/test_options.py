@@ -58,7 +58,7 @@ def test_service_takes_the_fields_of_kubernetes() -> None:
 def test_probe_keeps_the_defaults_that_are_not_set() -> None:
     installed = install_with(startupProbe={"failureThreshold": 900}, livenessProbe={"enabled": False})
     container = installed.pod["containers"][0]
-    asks = {"httpGet": {"path": "/health/live", "port": "http"}}
+    asks = {"httpGet": {"path": "/health/live", "port": "http", "scheme": "HTTP"}}
     assert container["startupProbe"] == asks | {"failureThreshold": 900, "periodSeconds": 2}
     assert "livenessProbe" not in container
 

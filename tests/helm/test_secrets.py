@@ -47,7 +47,9 @@ def test_rendering_gives_the_same_each_time_and_no_secret() -> None:
 
 def test_job_makes_only_what_the_values_leave_open() -> None:
     assert list(left_to_job(render("--set=auth.password=given"))) == ["shop-warren-cluster"]
-    assert "kind: Job" not in render("--set=auth.existingSecret=logins,cluster.existingSecret=nodes")
+    assert "shop-warren-secrets" not in render(
+        "--set=auth.existingSecret=logins,cluster.existingSecret=nodes"
+    )
 
 
 def test_job_with_another_pod_has_another_name() -> None:

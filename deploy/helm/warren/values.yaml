@@ -1,4 +1,11 @@
-# As a subchart, the chart also takes `enabled`, for the parent's `condition`, and `global`, which it does not read.
+# values-production.yaml has the values to add for production.
+#
+# As a subchart, the chart also takes `enabled`, for the parent's `condition`. Of `global` it reads only these two.
+global:
+  # A registry for the image of the nodes and of all jobs. It takes the place of the one in image.repository.
+  imageRegistry: ""
+  # Names of Secrets, in addition to imagePullSecrets.
+  imagePullSecrets: []
 
 # How many nodes. Of 3, one may fail. Of 5, two may fail if `cluster.replicas` is 5, and one if it is 3. A change
 # restarts no other pod. New pods join the cluster; surplus pods are drained first, and if that is refused, the upgrade
@@ -35,8 +42,8 @@ cluster:
   # The key in that Secret, if it has another name.
   existingSecretKey: secret
 
-# The first user. Used when the cluster is bootstrapped; a later change has no effect. Scaling, backups and `helm test`
-# log in with its Secret, so keep an administrator's login in that.
+# The first user. Used when the cluster is bootstrapped, which is when it has no volumes yet; a later change has no effect.
+# Scaling, backups and `helm test` log in with its Secret, so keep an administrator's login in that.
 auth:
   user: warren
   # Empty: generated at random at the first installation and kept, also when the release is uninstalled and its volumes stay.
@@ -51,7 +58,7 @@ auth:
 # TLS for clients, on the ports 5671 (AMQP) and 15671 (HTTP): name a Secret, or an issuer of cert-manager. Without either,
 # there is no TLS. A renewed certificate is taken without a restart.
 tls:
-  # A Secret with the keys `tls.crt` and `tls.key`, and with `ca.crt` if one of the last two settings is true.
+  # A Secret with the keys `tls.crt` and `tls.key`, and with `ca.crt` if one of the last three settings is true.
   existingSecret: ""
   # The keys in that Secret, if they have other names.
   existingSecretKeys:
@@ -64,6 +71,9 @@ tls:
     kind: Issuer
   # More names by which clients reach the nodes. The issuer puts them into the certificate, beside those of the services.
   hosts: []
+  # The ports without TLS listen only inside each pod, and leave the Services. Probes, jobs and routes then use HTTPS, so the
+  # certificate must name FULLNAME.NAMESPACE.svc, and the pods as for `betweenNodes`. The metrics port stays as it is.
+  only: false
   # Clients may log in with a certificate that the CA in `ca.crt` has signed.
   clientCertificates: false
   # The nodes speak TLS with each other, too. The certificate must name each pod, also later ones: that of the issuer has
@@ -189,7 +199,8 @@ standby:
   # A Secret with `tls.crt` and `tls.key`, if the primary or a proxy before it asks for a certificate.
   certificateSecret: ""
 
-# The pods that scale, back up, test and create Secrets. They also get `labels`, `nodeSelector`, `tolerations` and the security contexts.
+# The pods that scale, roll out, back up, test and create Secrets. They also get `labels`, `nodeSelector`, `tolerations` and the
+# security contexts.
 jobs:
   # Empty: {requests: {cpu: 50m, memory: 128Mi}, limits: {memory: 512Mi}}
   resources: {}
@@ -216,6 +227,9 @@ service:
   # With `stream`:
   streamPort: 5552
   streamsPort: 5551
+  # Ports that stay open in the pods, but are left off this Service: [amqp, http]. The names are those of `nodePorts`. If
+  # the HTTP API is among them, jobs and routes reach it through the Service FULLNAME-api, whose type is ClusterIP.
+  omitPorts: []
   annotations: {}
   labels: {}
   # For the types NodePort and LoadBalancer: {amqp: 30672, http: 31672, ...}, also amqps, https, mqtt, mqtts, webMqtt,
@@ -321,6 +335,7 @@ serviceAccount:
 rbac:
   # A Role to list the namespace's EndpointSlices, where an init container finds the zone of its machine. Without it, nodes
   # know their zone only where Kubernetes labels pods with it, as it does from 1.35.
+  # Also an account and a Role for the Job that replaces outdated pods which are not ready. Without them, you delete those.
   # With `helm template` or Argo CD, also an account and a Role for the Job that creates the chart's Secrets. Without
   # them, set cluster.existingSecret, and auth.password or auth.existingSecret.
   create: true
@@ -333,7 +348,7 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# Each of the next three is a list as Kubernetes writes it, or a text, which is a template that gives such a list.
+# Each of the next four is a list as Kubernetes writes it, or a text, which is a template that gives such a list.
 #
 # Secrets and ConfigMaps whose keys become variables of the nodes, such as WARREN_LDAP_LOOKUP_PASSWORD:
 # [{secretRef: {name: ldap}}]. A variable that another value sets takes precedence. Nodes read them when they start.
@@ -342,12 +357,14 @@ envFrom: []
 # `extraVolumes`. Init containers run before those of the chart. A pod whose sidecar is not ready gets no clients.
 initContainers: []
 sidecars: []
+# More objects, which are installed, upgraded and removed with the release.
+extraObjects: []
 
 # For the nodes' pods. No selector has these labels, so they can change. Quote versions: YAML reads 1.0 as the number 1.
 podLabels: {}
 podAnnotations:
   prometheus.io/scrape: "true"
-  prometheus.io/port: "15672"
+  prometheus.io/port: "15692"
   prometheus.io/path: /metrics
 
 # true leaves the ids 5672 below out, so that OpenShift assigns its own. auto does so where it finds OpenShift, unless the

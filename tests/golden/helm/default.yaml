@@ -17,6 +17,19 @@ spec:
       app.kubernetes.io/name: warren
       app.kubernetes.io/instance: shop
 ---
+# Source: warren/templates/rollout.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: shop-warren-rollout
+  labels:
+    helm.sh/chart: warren-1.3.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "1.3.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+automountServiceAccountToken: false
+---
 # Source: warren/templates/secrets-job.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -98,6 +111,30 @@ rules:
     resources: [endpointslices]
     verbs: [list]
 ---
+# Source: warren/templates/rollout.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: shop-warren-rollout
+  labels:
+    helm.sh/chart: warren-1.3.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "1.3.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [shop-warren]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      - shop-warren-0
+      - shop-warren-1
+      - shop-warren-2
+    verbs: [get, delete]
+---
 # Source: warren/templates/secrets-job.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
@@ -139,6 +176,26 @@ subjects:
     name: shop-warren
     namespace: sales
 ---
+# Source: warren/templates/rollout.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: shop-warren-rollout
+  labels:
+    helm.sh/chart: warren-1.3.0-dev.0
+    app.kubernetes.io/name: warren
+    app.kubernetes.io/instance: shop
+    app.kubernetes.io/version: "1.3.0.dev0"
+    app.kubernetes.io/managed-by: Helm
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: shop-warren-rollout
+subjects:
+  - kind: ServiceAccount
+    name: shop-warren-rollout
+    namespace: sales
+---
 # Source: warren/templates/secrets-job.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -178,9 +235,6 @@ spec:
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
   ports:
-    - name: cluster
-      port: 7672
-      targetPort: cluster
     - name: amqp
       port: 5672
       targetPort: amqp
@@ -190,6 +244,9 @@ spec:
     - name: metrics
       port: 15692
       targetPort: metrics
+    - name: cluster
+      port: 7672
+      targetPort: cluster
 ---
 # Source: warren/templates/services.yaml
 # For clients: any node that is ready serves any queue.
@@ -233,7 +290,7 @@ spec:
   # All nodes start at once: the first one alone has no majority, and would wait for the others for ever.
   podManagementPolicy: Parallel
   # One node after the other, from the last to the first. Each must have been ready for 10 s before the next one stops,
-  # so that it has caught up with what it missed.
+  # so that it has caught up with what it missed. The Job of rollout.yaml replaces the pods that are not ready.
   updateStrategy:
     type: RollingUpdate
     # Without it, a pod that is deleted before its turn can come back with the old template.
@@ -258,7 +315,7 @@ spec:
       annotations:
         kubectl.kubernetes.io/default-container: warren
         prometheus.io/path: /metrics
-        prometheus.io/port: "15672"
+        prometheus.io/port: "15692"
         prometheus.io/scrape: "true"
     spec:
       serviceAccountName: shop-warren
@@ -472,6 +529,7 @@ spec:
             httpGet:
               path: /health/live
               port: http
+              scheme: HTTP
             failureThreshold: 150
             periodSeconds: 2
           # Liveness means that the process answers, whatever the other nodes do: a restart would not bring them back.
@@ -479,6 +537,7 @@ spec:
             httpGet:
               path: /health/live
               port: http
+              scheme: HTTP
             failureThreshold: 6
             periodSeconds: 10
             timeoutSeconds: 5
@@ -489,6 +548,7 @@ spec:
             httpGet:
               path: /health/ready?standbyok=true
               port: http
+              scheme: HTTP
             failureThreshold: 2
             periodSeconds: 2
             timeoutSeconds: 3
@@ -548,6 +608,235 @@ spec:
         resources:
           requests:
             storage: 8Gi
+---
+# Source: warren/templates/rollout.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # Each change of the StatefulSet gets a new Job.
+  name: shop-warren-rollout-319ef367
+  labels:
+    app.kubernetes.io/component: rollout
+    app.kubernetes.io/instance: shop
+spec:
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: rollout
+        app.kubernetes.io/instance: shop
+    spec:
+      restartPolicy: Never
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 5672
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 5672
+        runAsNonRoot: true
+        runAsUser: 5672
+        seccompProfile:
+          type: RuntimeDefault
+      serviceAccountName: shop-warren-rollout
+      containers:
+        - name: rollout
+          image: "warren:1.3.0.dev0"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          # Any uid may enter it.
+          workingDir: /
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 50m
+              memory: 128Mi
+          command:
+            - python3
+            - -c
+            - |
+              """Replaces the outdated pods on which a rolling update would wait for ever.
+              
+              rollout.py CREDENTIALS_DIRECTORY STATEFUL_SET FAILURES_TOLERATED
+              
+              Kubernetes replaces one pod, and waits until it is ready. In a cluster that is down it never is, because one node has no
+              majority. This program replaces the pods that are not ready, leaves the others to Kubernetes, and ends when no pod is
+              outdated. It needs only the standard library, because it must run in whichever image the values name.
+              """
+              
+              import http.client
+              import json
+              import os
+              import ssl
+              import sys
+              import time
+              from pathlib import Path
+              from typing import Any, NamedTuple
+              
+              POLL_S = 1
+              SETTLE_S = 10
+              """A node that runs gets this time to become ready. It outlasts an election, and a pod's usual stop."""
+              KUBELET_REASONS = ("ContainersNotReady", "ReadinessGatesNotReady")
+              """Why a pod is not ready, although its node may serve."""
+              Json = dict[str, Any]
+              
+              
+              class Pod(NamedTuple):
+                  """`has_started` and `is_serving` are about the node's container, and `is_ready` is about all containers."""
+              
+                  name: str
+                  uid: str
+                  version: str
+                  is_outdated: bool
+                  is_stopping: bool
+                  has_started: bool
+                  is_serving: bool
+                  is_ready: bool
+              
+                  @classmethod
+                  def of(cls, pod: Json, revision: str) -> "Pod":  # noqa: UP037
+                      metadata, status = pod["metadata"], pod["status"]
+                      node: Json = next(
+                          (each for each in status.get("containerStatuses", []) if each["name"] == "warren"), {}
+                      )
+                      ready: Json = next((each for each in status.get("conditions", []) if each["type"] == "Ready"), {})
+                      # On a machine that is lost, nobody updates the containers' status. Only the pod's condition changes.
+                      is_lost = ready.get("status") != "True" and ready.get("reason") not in KUBELET_REASONS
+                      return cls(
+                          metadata["name"],
+                          metadata["uid"],
+                          metadata["resourceVersion"],
+                          is_outdated=metadata["labels"].get("controller-revision-hash") != revision,
+                          is_stopping="deletionTimestamp" in metadata,
+                          has_started=node.get("started", False),
+                          is_serving=node.get("ready", False) and not is_lost,
+                          is_ready=ready.get("status") == "True",
+                      )
+              
+              
+              class Rollout:
+                  """Decides which pods go, from one look at them after the other."""
+              
+                  def __init__(self, failures_tolerated: int) -> None:
+                      self._failures_tolerated = failures_tolerated
+                      self._unready_since_s: dict[str, float] = {}
+                      self._seen_serving: set[str] = set()
+              
+                  def choose(self, pods: list[Pod], count: int, now_s: float) -> list[Pod]:
+                      """The pods to replace now. `count` is how many there should be."""
+                      self._seen_serving.update(pod.uid for pod in pods if pod.is_serving)
+                      stuck = [pod for pod in pods if pod.is_outdated and not pod.is_ready and not pod.is_stopping]
+                      self._unready_since_s = {pod.uid: self._unready_since_s.get(pod.uid, now_s) for pod in stuck}
+                      # A pod that has served can come back by itself, so it gets no template with which no node has started yet.
+                      is_proven = any(pod.has_started and not pod.is_outdated for pod in pods)
+                      if dead := [
+                          pod for pod in stuck if not pod.has_started and (is_proven or pod.uid not in self._seen_serving)
+                      ]:
+                          return dead
+                      settled = [pod for pod in stuck if now_s - self._unready_since_s[pod.uid] >= SETTLE_S]
+                      serving = {pod.name for pod in pods if pod.is_serving}
+                      # Some releases of Kubernetes do not even replace the first pod while one is not ready.
+                      is_untried = len(pods) == count and all(pod.is_outdated for pod in pods)
+                      if not (is_proven or is_untried):
+                          return []
+                      if is_proven and not serving:
+                          return settled
+                      # A node that runs may vote although it is not ready, so those that serve must be a majority without it.
+                      spare = [
+                          pod
+                          for pod in settled
+                          if not serving or count - len(serving - {pod.name}) <= self._failures_tolerated
+                      ]
+                      if spare:
+                          self._unready_since_s.clear()
+                      return spare[-1:]
+              
+              
+              class Api(NamedTuple):
+                  credentials: Path
+              
+                  def request(self, method: str, group: str, path: str, body: Json | None = None) -> Json:
+                      """Empty if the object is gone, or has changed. Raises OSError."""
+                      namespace, token = ((self.credentials / name).read_text() for name in ("namespace", "token"))
+                      connection = http.client.HTTPSConnection(
+                          os.environ["KUBERNETES_SERVICE_HOST"],
+                          int(os.environ["KUBERNETES_SERVICE_PORT"]),
+                          timeout=15,
+                          context=ssl.create_default_context(cafile=self.credentials / "ca.crt"),
+                      )
+                      headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+                      try:
+                          connection.request(
+                              method, f"/{group}/namespaces/{namespace}/{path}", body and json.dumps(body), headers
+                          )
+                          response = connection.getresponse()
+                          if response.status in (404, 409):
+                              return {}
+                          if response.status >= 300:
+                              raise OSError(f"the API server answers {response.status} {response.reason} for {path}")
+                          return dict(json.load(response))
+                      finally:
+                          connection.close()
+              
+              
+              def advance(api: Api, name: str, rollout: Rollout) -> bool:
+                  """Replace what is due. Returns whether no outdated pod is left."""
+                  stateful_set = api.request("GET", "apis/apps/v1", f"statefulsets/{name}")
+                  if (
+                      not stateful_set
+                      or stateful_set["status"].get("observedGeneration") != stateful_set["metadata"]["generation"]
+                  ):
+                      return False
+                  spec = stateful_set["spec"]
+                  if spec["updateStrategy"].get("rollingUpdate", {}).get("partition"):
+                      print("the StatefulSet has a partition, so whoever has set it rolls it out")
+                      return True
+                  found = [api.request("GET", "api/v1", f"pods/{name}-{number}") for number in range(spec["replicas"])]
+                  pods = [Pod.of(each, stateful_set["status"]["updateRevision"]) for each in found if each]
+                  for pod in rollout.choose(pods, spec["replicas"], time.monotonic()):
+                      unchanged = {"preconditions": {"uid": pod.uid, "resourceVersion": pod.version}}
+                      if api.request("DELETE", "api/v1", f"pods/{pod.name}", unchanged):
+                          print(f"replacing {pod.name}, which is outdated and not ready", flush=True)
+                  return not any(pod.is_outdated for pod in pods)
+              
+              
+              def main(credentials: str, name: str, failures_tolerated: str) -> None:
+                  api, rollout = Api(Path(credentials)), Rollout(int(failures_tolerated))
+                  problem = ""
+                  while True:
+                      try:
+                          if advance(api, name, rollout):
+                              print("no pod is left to replace")
+                              return
+                      except (OSError, http.client.HTTPException) as error:
+                          if str(error) != problem:
+                              print(f"trying again: {error}", flush=True)
+                          problem = str(error)
+                      time.sleep(POLL_S)
+              
+              
+              if __name__ == "__main__":
+                  main(*sys.argv[1:])
+            - /var/run/kubernetes
+            - shop-warren
+            - "1"
+          volumeMounts:
+            - name: warren-api-access
+              mountPath: /var/run/kubernetes
+              readOnly: true
+      volumes:
+        - name: warren-api-access
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - configMap: {name: kube-root-ca.crt}
+              - downwardAPI:
+                  items: [{path: namespace, fieldRef: {fieldPath: metadata.namespace}}]
 ---
 # Source: warren/templates/secrets-job.yaml
 apiVersion: batch/v1
@@ -879,6 +1168,7 @@ spec:
               
               
               class Node(NamedTuple):
+                  scheme: str
                   address: str
                   secret: str
               
@@ -889,7 +1179,8 @@ spec:
                   def request(self, method: str, path: str, body: Json | None = None) -> Json:
                       login = b64encode(":".join(self.login).encode()).decode()
                       headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
-                      connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)
+                      connect = http.client.HTTPSConnection if self.scheme == "https" else http.client.HTTPConnection
+                      connection = connect(self.address, timeout=TIMEOUT_S)
                       try:
                           connection.request(method, f"/api/{path}", body and json.dumps(body), headers)
                           response = connection.getresponse()
@@ -912,7 +1203,7 @@ spec:
                   def wait_for_drain(self, names: list[str]) -> None:
                       """Become the command that shows the progress."""
                       user, password = (quote(part, safe="") for part in self.login)
-                      url = f"http://{user}:{password}@{self.address}"
+                      url = f"{self.scheme}://{user}:{password}@{self.address}"
                       os.execvpe("warren", ["warren", "drain", *names], {**os.environ, "WARREN_URL": url})  # noqa: S606, S607
               
               
@@ -924,7 +1215,9 @@ spec:
                   pods = [f"{options.stateful_set}-{number}" for number in range(options.count)]
                   is_required = options.count < installed or os.environ.get("INSTALLED_REPLICAS") != str(options.replicas)
                   try:
-                      node, cluster = find_node([Node(options.address.format(pod), options.secret) for pod in pods])
+                      node, cluster = find_node(
+                          [Node(options.scheme, options.address.format(pod), options.secret) for pod in pods]
+                      )
                       # After a `kubectl scale`, more pods may run than the release has.
                       is_required |= any(member["is_up"] for member in surplus(cluster, pods))
                       draining = prepare(node, cluster, pods, options.replicas)
@@ -989,12 +1282,14 @@ spec:
                   parser = argparse.ArgumentParser()
                   parser.add_argument("--stateful-set", required=True)
                   parser.add_argument("--address", required=True, help="of a pod's HTTP port, with {} for its name")
+                  parser.add_argument("--scheme", choices=("http", "https"), default="http")
                   parser.add_argument("--count", type=int, required=True)
                   parser.add_argument("--replicas", type=int, required=True)
                   parser.add_argument("--secret", required=True, help="the name of the Secret with the login")
                   main(parser.parse_args())
             - --stateful-set=shop-warren
             - --address={}.shop-warren-nodes.sales.svc.cluster.local:15672
+            - --scheme=http
             - --count=3
             - --replicas=3
             - --secret=shop-warren-auth

@@ -31,6 +31,7 @@ class IsStandby(Exception):
 
 
 class Node(NamedTuple):
+    scheme: str
     address: str
     secret: str
 
@@ -41,7 +42,8 @@ class Node(NamedTuple):
     def request(self, method: str, path: str, body: Json | None = None) -> Json:
         login = b64encode(":".join(self.login).encode()).decode()
         headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
-        connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)
+        connect = http.client.HTTPSConnection if self.scheme == "https" else http.client.HTTPConnection
+        connection = connect(self.address, timeout=TIMEOUT_S)
         try:
             connection.request(method, f"/api/{path}", body and json.dumps(body), headers)
             response = connection.getresponse()
@@ -64,7 +66,7 @@ class Node(NamedTuple):
     def wait_for_drain(self, names: list[str]) -> None:
         """Become the command that shows the progress."""
         user, password = (quote(part, safe="") for part in self.login)
-        url = f"http://{user}:{password}@{self.address}"
+        url = f"{self.scheme}://{user}:{password}@{self.address}"
         os.execvpe("warren", ["warren", "drain", *names], {**os.environ, "WARREN_URL": url})  # noqa: S606, S607
 
 
@@ -76,7 +78,9 @@ def main(options: argparse.Namespace) -> None:
     pods = [f"{options.stateful_set}-{number}" for number in range(options.count)]
     is_required = options.count < installed or os.environ.get("INSTALLED_REPLICAS") != str(options.replicas)
     try:
-        node, cluster = find_node([Node(options.address.format(pod), options.secret) for pod in pods])
+        node, cluster = find_node(
+            [Node(options.scheme, options.address.format(pod), options.secret) for pod in pods]
+        )
         # After a `kubectl scale`, more pods may run than the release has.
         is_required |= any(member["is_up"] for member in surplus(cluster, pods))
         draining = prepare(node, cluster, pods, options.replicas)
@@ -141,6 +145,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--stateful-set", required=True)
     parser.add_argument("--address", required=True, help="of a pod's HTTP port, with {} for its name")
+    parser.add_argument("--scheme", choices=("http", "https"), default="http")
     parser.add_argument("--count", type=int, required=True)
     parser.add_argument("--replicas", type=int, required=True)
     parser.add_argument("--secret", required=True, help="the name of the Secret with the login")

@@ -54,12 +54,26 @@ Flux and Kustomize refuse. Takes a list of the root and the object's labels. */}
 {{/* Beside a digest, a tag is only a remark, so the default one is left out: it might name another release. */}}
 {{- define "warren.image" -}}
 {{- $image := .Values.image }}
-{{- if $image.digest }}{{ $image.repository }}{{ with $image.tag }}:{{ . }}{{ end }}@{{ $image.digest }}
-{{- else }}{{ $image.repository }}:{{ default .Chart.AppVersion $image.tag }}{{ end }}
+{{- $repository := $image.repository }}
+{{- with (.Values.global).imageRegistry }}
+{{- /* As for Docker, the first part of a name is a registry if it has a dot or a port, or is localhost. */}}
+{{- $repository = printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll `^([^/]*[.:][^/]*|localhost)/` $repository "") }}
+{{- end }}
+{{- if $image.digest }}{{ $repository }}{{ with $image.tag }}:{{ . }}{{ end }}@{{ $image.digest }}
+{{- else }}{{ $repository }}:{{ default .Chart.AppVersion $image.tag }}{{ end }}
 {{- end }}
 
-{{/* The value `sidecars`, `initContainers` or `envFrom` in JSON. Only a text is a template, so that the arguments in a
-list may have braces. Takes a list of the root and the name. */}}
+{{/* The field of a pod, or nothing. Parent charts write global.imagePullSecrets as names or as objects. */}}
+{{- define "warren.imagePullSecrets" -}}
+{{- $secrets := list }}
+{{- range concat ((.Values.global).imagePullSecrets | default list) (.Values.imagePullSecrets | default list) }}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- end }}
+{{- with uniq $secrets }}imagePullSecrets: {{- toYaml . | nindent 2 }}{{ end }}
+{{- end }}
+
+{{/* The value `sidecars`, `initContainers`, `envFrom` or `extraObjects` in JSON. Only a text is a template, so that
+the arguments in a list may have braces. Takes a list of the root and the name. */}}
 {{- define "warren.list" -}}
 {{- $items := get (first .).Values (last .) | default list }}
 {{- if kindIs "string" $items }}
@@ -136,10 +150,11 @@ cluster, even an empty list is an object; Helm lists Secrets anyway, to find its
 {{/* Every node under the name that its pod keeps, whatever address it has. Takes a list of the root and their number. */}}
 {{- define "warren.peers" -}}
 {{- $root := first . -}}
+{{- $port := include "warren.clusterPort" $root -}}
 {{- $peers := list -}}
 {{- range until (last . | int) -}}
 {{- $name := printf "%s-%d" (include "warren.fullname" $root) . -}}
-{{- $peers = append $peers (printf "%s=%s.%s:7672" $name $name (include "warren.nodesDomain" $root)) -}}
+{{- $peers = append $peers (printf "%s=%s.%s:%s" $name $name (include "warren.nodesDomain" $root) $port) -}}
 {{- end -}}
 {{- join "," $peers -}}
 {{- end }}
@@ -227,6 +242,29 @@ or refuses machines that have no zone label, and takes the constraint on machine
 {{- if and (include "warren.isPersistent" .) $isRetained -}}
 helm.sh/resource-policy: keep
 {{- end }}
+{{- end }}
+
+{{/* Not empty if neither pods nor volumes of this release exist: then what an uninstalled one has left belongs to no data. */}}
+{{- define "warren.isNewCluster" -}}
+{{- $full := include "warren.fullname" . }}
+{{- $hasData := lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
+{{- if not $hasData }}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- if and (regexMatch (printf "^data-%s-[0-9]+$" (regexQuoteMeta $full)) .metadata.name) (not .metadata.deletionTimestamp) }}
+{{- $hasData = true }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if not $hasData }}true{{ end }}
+{{- end }}
+
+{{/* The data of the chart's Secret with the login that still count, in JSON. A new cluster takes the login of the values,
+unless these have no password and its users come from a backup or a primary, which may know the stored one. */}}
+{{- define "warren.storedLogin" -}}
+{{- $stored := (lookup "v1" "Secret" .Release.Namespace (include "warren.secret" .)).data | default dict }}
+{{- $inheritsUsers := or (.Values.restore).backup (.Values.standby).of (.Values.settings).standby_of }}
+{{- if and $stored (or .Values.auth.password (not $inheritsUsers)) (include "warren.isNewCluster" .) }}{{ $stored = dict }}{{ end }}
+{{- toJson $stored }}
 {{- end }}
 
 {{/* Not empty if the nodes have volumes. */}}

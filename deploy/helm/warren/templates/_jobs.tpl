@@ -1,4 +1,4 @@
-{{/* The pods that do their work and end: test, scale, backup and secrets. */}}
+{{/* The pods that do their work and end: test, scale, backup, rollout and secrets. */}}
 
 {{/* They lack the name label, by which Services and the disruption budget find nodes. Takes a list of the root and the component. */}}
 {{- define "warren.jobLabels" -}}
@@ -21,9 +21,7 @@ annotations: {{- include "warren.texts" . | nindent 2 }}
 restartPolicy: Never
 automountServiceAccountToken: false
 enableServiceLinks: false
-{{- with .Values.imagePullSecrets }}
-imagePullSecrets: {{- toYaml . | nindent 2 }}
-{{- end }}
+{{- with include "warren.imagePullSecrets" . }}{{ . | nindent 0 }}{{ end }}
 {{- with .Values.nodeSelector }}
 nodeSelector: {{- include "warren.texts" . | nindent 2 }}
 {{- end }}
@@ -45,16 +43,45 @@ resources: {{- (.Values.jobs).resources | default $resources | toYaml | nindent 
 {{/* The variables that `warren.exportUrl` reads. */}}
 {{- define "warren.jobEnv" -}}
 - name: SERVICE
-  value: "{{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}"
+  value: {{ include "warren.apiAddress" . | quote }}
+{{- include "warren.jobCaEnv" . }}
 - name: LOGIN
   {{- include "warren.login" (list . "user") | nindent 2 }}
 - name: PASSWORD
   {{- include "warren.login" (list . "password") | nindent 2 }}
 {{- end }}
 
+{{/* These three give a job the nodes' CA if it calls them with TLS, and never their key. Each begins with a line break. */}}
+{{- define "warren.jobCaEnv" -}}
+{{- if eq (include "warren.api" . | fromJson).name "https" }}
+- name: SSL_CERT_FILE
+  value: {{ include "warren.tlsFile" (list . "ca") }}
+{{- end }}
+{{- end }}
+
+{{- define "warren.jobCaMount" -}}
+{{- if include "warren.jobCaEnv" . }}
+- name: warren-ca
+  mountPath: /tls
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "warren.jobCaVolume" -}}
+{{- if include "warren.jobCaEnv" . }}
+{{- $key := include "warren.tlsFile" (list . "ca") | base | quote }}
+- name: warren-ca
+  secret:
+    secretName: {{ include "warren.tlsSecret" . }}
+    items: [{key: {{ $key }}, path: {{ $key }}}]
+    # A hook can run before the certificate is issued.
+    optional: true
+{{- end }}
+{{- end }}
+
 {{- define "warren.exportUrl" -}}
 encode='import os, urllib.parse as u; print(*[u.quote(os.environ[name], "") for name in ("LOGIN", "PASSWORD")], sep=":")'
-export WARREN_URL="http://$(python3 -c "$encode")@$SERVICE"
+export WARREN_URL="{{ (include "warren.api" . | fromJson).name }}://$(python3 -c "$encode")@$SERVICE"
 {{- end }}
 
 {{/* Lines of a job that run a command in place of the rest on a standby. Takes a list of the root and the command. */}}

@@ -2,7 +2,7 @@
 
 {{/* The settings that the chart sets itself unless `settings` does. */}}
 {{- define "warren.ownSettings" -}}
-name cluster_name peers shards replicas data amqp http cluster default_user default_password
+name cluster_name peers shards replicas data amqp http metrics_tls cluster default_user default_password hold_upgrade
 {{- end }}
 
 {{- define "warren.nodeEnv" -}}
@@ -52,23 +52,15 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   {{- end }}
 - name: WARREN_DATA
   value: {{ $settings.data | default "/data/warren" | quote }}
-- name: WARREN_AMQP
-  value: {{ $settings.amqp | default "0.0.0.0:5672" | quote }}
-- name: WARREN_HTTP
-  value: {{ $settings.http | default "0.0.0.0:15672" | quote }}
-- name: WARREN_METRICS
-  value: "0.0.0.0:15692"
-- name: WARREN_CLUSTER
-  value: {{ $settings.cluster | default "0.0.0.0:7672" | quote }}
+{{- range include "warren.ports" . | fromJsonArray }}
+- name: {{ .variable }}
+  value: {{ .address | quote }}
+{{- end }}
 - name: WARREN_DEFAULT_USER
   {{- include "warren.login" (list . "user") | nindent 2 }}
 - name: WARREN_DEFAULT_PASSWORD
   {{- include "warren.login" (list . "password") | nindent 2 }}
 {{- if include "warren.tlsSecret" . }}
-- name: WARREN_AMQPS
-  value: "0.0.0.0:5671"
-- name: WARREN_HTTPS
-  value: "0.0.0.0:15671"
 - name: WARREN_TLS_CERTIFICATE_FILE
   value: {{ include "warren.tlsFile" (list . "certificate") }}
 - name: WARREN_TLS_KEY_FILE
@@ -86,9 +78,9 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   value: {{ include "warren.tlsFile" (list . "ca") }}
 {{- end }}
 {{- end }}
-{{- range include "warren.optionalPorts" . | fromJsonArray }}
-- name: {{ .variable }}
-  value: "0.0.0.0:{{ .port }}"
+{{- if include "warren.holdsUpgrade" . }}
+- name: WARREN_HOLD_UPGRADE
+  value: {{ include "warren.text" $settings.hold_upgrade | quote }}
 {{- end }}
 {{- if (.Values.standby).of }}
 {{- with .Values.standby }}
@@ -133,9 +125,9 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
   value: /run/pod/zone
 {{- if not (or $settings.peers $settings.name) }}
 - name: POD_SEEDS
-  value: {{ include "warren.nodesDomain" . }}:7672
+  value: {{ include "warren.nodesDomain" . }}:{{ include "warren.clusterPort" . }}
 - name: POD_ADVERTISE
-  value: $(WARREN_NAME).{{ include "warren.nodesDomain" . }}:7672
+  value: $(WARREN_NAME).{{ include "warren.nodesDomain" . }}:{{ include "warren.clusterPort" . }}
 {{- end }}
 {{- /* Kubernetes refuses to apply a variable twice. */}}
 {{- range $name, $value := $settings }}
@@ -149,27 +141,14 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- end }}
 {{- end }}
 
-{{/* The ports for MQTT, STOMP and the stream protocol that are on, in JSON. `key` is what the values of `service` call one. */}}
-{{- define "warren.optionalPorts" -}}
-{{- $ports := list -}}
-{{- $hasTls := include "warren.tlsSecret" . -}}
-{{- range list
-  (dict "on" (.Values.mqtt).enabled "name" "mqtt" "key" "mqtt" "port" "1883" "variable" "WARREN_MQTT")
-  (dict "on" (and $hasTls (.Values.mqtt).enabled) "name" "mqtts" "key" "mqtts" "port" "8883" "variable" "WARREN_MQTTS")
-  (dict "on" (.Values.mqtt).webSocket "name" "web-mqtt" "key" "webMqtt" "port" "15675" "variable" "WARREN_WEB_MQTT")
-  (dict "on" (and $hasTls (.Values.mqtt).webSocket) "name" "web-mqtts" "key" "webMqtts" "port" "15676" "variable" "WARREN_WEB_MQTTS")
-  (dict "on" (.Values.stomp).enabled "name" "stomp" "key" "stomp" "port" "61613" "variable" "WARREN_STOMP")
-  (dict "on" (and $hasTls (.Values.stomp).enabled) "name" "stomps" "key" "stomps" "port" "61614" "variable" "WARREN_STOMPS")
-  (dict "on" (.Values.stomp).webSocket "name" "web-stomp" "key" "webStomp" "port" "15674" "variable" "WARREN_WEB_STOMP")
-  (dict "on" (and $hasTls (.Values.stomp).webSocket) "name" "web-stomps" "key" "webStomps" "port" "15673" "variable" "WARREN_WEB_STOMPS")
-  (dict "on" (.Values.stream).enabled "name" "stream" "key" "stream" "port" "5552" "variable" "WARREN_STREAM")
-  (dict "on" (and $hasTls (.Values.stream).enabled) "name" "streams" "key" "streams" "port" "5551" "variable" "WARREN_STREAMS")
--}}
-{{- if .on -}}
-{{- $ports = append $ports . -}}
-{{- end -}}
-{{- end -}}
-{{- toJson $ports -}}
+{{/* Not empty if image.tag names release 1.2, to which a held upgrade can go back. It refuses hold_upgrade, even as false. */}}
+{{- define "warren.runsLastRelease" -}}
+{{- if regexMatch `^v?1\.2(\.|-|$)` .Values.image.tag }}true{{ end }}
+{{- end }}
+
+{{- define "warren.holdsUpgrade" -}}
+{{- $isSet := not (has ((.Values.settings).hold_upgrade | default false | toString | lower) (list "false" "0" "no" "off")) }}
+{{- if and $isSet (not (include "warren.runsLastRelease" .)) }}true{{ end }}
 {{- end }}
 
 {{- define "warren.processes" -}}
@@ -184,16 +163,6 @@ name cluster_name peers shards replicas data amqp http cluster default_user defa
 {{- else -}}
 {{- $wanted -}}
 {{- end -}}
-{{- end }}
-
-{{/* The cluster ports of the processes after the first, by name, as JSON. */}}
-{{- define "warren.processPorts" -}}
-{{- $step := (.Values.settings).cluster_port_step | default 100 | int -}}
-{{- $ports := dict -}}
-{{- range untilStep 1 (include "warren.processes" . | int) 1 -}}
-{{- $_ := set $ports (printf "cluster-%d" (add1 .)) (add 7672 (mul . $step)) -}}
-{{- end -}}
-{{- toJson $ports -}}
 {{- end }}
 
 {{- define "warren.nodeMounts" -}}

@@ -48,8 +48,8 @@ spec:
                 {{- if .Values.backup.noEncryption }}
                 - --no-encryption
                 {{- end }}
-              volumeMounts: {{- include "warren.backupMount" .Values.backup | nindent 16 }}
-          volumes: {{- include "warren.backupVolume" .Values.backup | nindent 12 }}
+              volumeMounts: {{- print (include "warren.backupMount" .Values.backup) (include "warren.jobCaMount" .) | nindent 16 }}
+          volumes: {{- print (include "warren.backupVolume" .Values.backup) (include "warren.jobCaVolume" .) | nindent 12 }}
 {{- if include "warren.createsBackupAccount" . }}
 ---
 # For a cloud that gives credentials to service accounts: this one may delete backups, and the nodes' one need not.

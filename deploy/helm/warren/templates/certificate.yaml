@@ -25,6 +25,10 @@ spec:
     - {{ $full }}.{{ $services }}.{{ .Values.cluster.domain }}
     - {{ include "warren.nodesDomain" . }}
     - "*.{{ include "warren.nodesDomain" . }}"
+    {{- $api := include "warren.api" . | fromJson }}
+    {{- if not $api.isOnService }}
+    - {{ $api.service }}.{{ $services }}
+    {{- end }}
     {{- range .Values.tls.hosts }}
     - {{ . | quote }}
     {{- end }}

@@ -34,6 +34,23 @@
 {{- fail "settings.auth_backends has ldap, and nothing says what the users of the directory may do: set settings.ldap_vhost_query or settings.ldap_resource_query, or write ldap+internal for the permissions of stored users. The query {constant, true} lets each of them do anything." }}
 {{- end }}
 
+{{- if and (.Values.tls).only (not (include "warren.tlsSecret" .)) }}
+{{- fail "tls.only needs a certificate: set tls.existingSecret or tls.issuer.name." }}
+{{- end }}
+{{- if not (include "warren.api" . | fromJson).isOpen }}
+{{- fail "settings.http is on loopback, where neither probes nor jobs reach it: remove it. To close the plain ports, give the nodes a certificate and set tls.only=true." }}
+{{- end }}
+{{- $isServiceEmpty := true }}
+{{- range include "warren.ports" . | fromJsonArray }}
+{{- if not (and (lt 0 (int .port)) (lt (int .port) 65536)) }}
+{{- printf "settings.%s needs a port, as in 0.0.0.0:PORT." (replace "-" "_" .name) | fail }}
+{{- end }}
+{{- if .isOnService }}{{ $isServiceEmpty = false }}{{ end }}
+{{- end }}
+{{- if $isServiceEmpty }}
+{{- fail "service.omitPorts leaves no port on the Service: name fewer." }}
+{{- end }}
+
 {{- $standby := .Values.standby | default dict }}
 {{- if $standby.of }}
 {{- /* Not in the schema, whose errors repeat the value. */}}
@@ -105,6 +122,15 @@
 
 {{- $full := include "warren.fullname" . }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
+{{- range .spec.template.spec.containers }}
+{{- range .env }}
+{{- if and (eq .name "WARREN_HOLD_UPGRADE") (not (hasKey $settings "hold_upgrade")) (not (include "warren.runsLastRelease" $)) }}
+{{- if not (contains "WARREN_HOLD_UPGRADE" (toString $.Values.extraEnv)) }}
+{{- fail "settings.hold_upgrade is set for this cluster, and missing in these values. Without it, a held upgrade would finish for good: set it to true, or to false if you mean that. Nothing was changed." }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $claims := .spec.volumeClaimTemplates | default list }}
 {{- if ne (empty $claims) (empty (include "warren.isPersistent" $)) }}
 {{- printf "persistence.enabled is %t for this cluster and cannot change. Nothing was changed." (not (empty $claims)) | fail }}
@@ -119,6 +145,10 @@
 {{- printf "persistence.size is %s for this cluster, and volumes cannot shrink. Nothing was changed." $size | fail }}
 {{- else if gt $wanted $installed }}
 {{- printf "persistence.size is %s in the StatefulSet, which Kubernetes cannot change. Nothing was changed. To grow the volumes while the pods keep running, run these commands, then upgrade again:\n  %s patch {} -p '{\"spec\":{\"resources\":{\"requests\":{\"storage\":\"%s\"}}}}'\n  %s" $size $claimsOf (include "warren.claimSize" $) $release | fail }}
+{{- end }}
+{{- $class := .spec.storageClassName | default "" }}
+{{- if ne $class ($.Values.persistence.storageClass | default "") }}
+{{- printf "persistence.storageClass is %q in the StatefulSet, which Kubernetes cannot change. Nothing was changed. Run this command (the pods keep running), then upgrade again:\n  %s\nOnly new claims get the new class. If a claim was never bound, delete it and its pod afterwards." $class $release | fail }}
 {{- end }}
 {{- $annotations := .metadata.annotations | default dict }}
 {{- range $key, $value := include "warren.texts" $.Values.persistence.annotations | fromYaml }}

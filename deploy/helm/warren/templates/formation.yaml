@@ -6,6 +6,7 @@ finds nothing, and the hook of scale.yaml or the nodes themselves refuse.
 {{- $full := include "warren.fullname" . }}
 {{- $name := printf "%s-formation" $full }}
 {{- $formed := (lookup "v1" "ConfigMap" .Release.Namespace $name).data | default dict }}
+{{- if and $formed (include "warren.isNewCluster" .) }}{{ $formed = dict }}{{ end }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
 {{- $pods := dig "spec" "replicas" 0 $installed | int }}
 {{- /* The first chart had no such ConfigMap. */}}
@@ -19,7 +20,7 @@ finds nothing, and the hook of scale.yaml or the nodes themselves refuse.
   "cluster.shards" (include "warren.shards" .)
   "cluster.replicas" (include "warren.replicas" .) }}
 
-{{- $again := printf "(To begin again without the data, uninstall the release, then delete its volumes and the ConfigMap %s.)" $name }}
+{{- $again := "(To begin again without the data, uninstall the release, then delete its volumes.)" }}
 {{- range $key, $value := $wanted }}
 {{- $before := get $formed $key | default $value }}
 {{- $refusal := printf "%s is %s for this cluster and cannot change" $key $before }}

@@ -1,4 +1,5 @@
 {{- if (.Values.networkPolicy).enabled }}
+{{- $ports := include "warren.ports" . | fromJsonArray }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -29,14 +30,10 @@ spec:
         - podSelector:
             matchLabels: {{- include "warren.selector" . | nindent 14 }}
     - ports:
-        - port: amqp
-        - port: http
-        {{- if include "warren.tlsSecret" . }}
-        - port: amqps
-        - port: https
-        {{- end }}
-        {{- range include "warren.optionalPorts" . | fromJsonArray }}
+        {{- range $ports }}
+        {{- if and .key .isOpen }}
         - port: {{ .name }}
+        {{- end }}
         {{- end }}
       {{- with .Values.networkPolicy.clients }}
       from: {{- toYaml . | nindent 8 }}
@@ -52,7 +49,17 @@ spec:
       from: {{- toYaml .Values.networkPolicy.otherSite | nindent 8 }}
     {{- end }}
     - ports:
-        - port: metrics
+        {{- $scraped := get (include "warren.podAnnotations" . | fromJson) "prometheus.io/port" | int }}
+        {{- range $ports }}
+        {{- if and (hasPrefix "metrics" .name) .isOpen }}
+        - port: {{ .name }}
+        {{- end }}
+        {{- if eq (int .port) $scraped }}{{ $scraped = 0 }}{{ end }}
+        {{- end }}
+        {{- /* That of a sidecar. */}}
+        {{- with $scraped }}
+        - port: {{ . }}
+        {{- end }}
       {{- with .Values.networkPolicy.monitoring }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}

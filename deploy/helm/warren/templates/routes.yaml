@@ -1,4 +1,5 @@
 {{- $full := include "warren.fullname" . }}
+{{- $api := include "warren.api" . | fromJson }}
 {{- if (.Values.ingress).enabled }}
 {{- with .Values.ingress }}
 ---
@@ -22,9 +23,9 @@ spec:
             pathType: Prefix
             backend:
               service:
-                name: {{ $full }}
+                name: {{ $api.service }}
                 port:
-                  name: http
+                  name: {{ $api.name }}
     {{- else }}
     {{- fail "ingress.hosts is empty: name a host, such as [mq.example.com]." }}
     {{- end }}
@@ -44,8 +45,8 @@ spec:
   {{- end }}
   rules:
     - backendRefs:
-        - name: {{ $full }}
-          port: {{ $.Values.service.httpPort }}
+        - name: {{ $api.service }}
+          port: {{ $api.servicePort }}
       {{- with .timeouts }}
       timeouts: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -55,6 +56,10 @@ spec:
 {{- with .Values.tcpRoute }}
 {{- if and .tls (not (include "warren.tlsSecret" $)) }}
 {{- fail "tcpRoute.tls needs a certificate: set tls.existingSecret or tls.issuer.name." }}
+{{- end }}
+{{- $port := include "warren.port" (list $ (ternary "amqps" "amqp" (not (empty .tls)))) | fromJson }}
+{{- if not $port.isOnService }}
+{{- printf "tcpRoute leads to the port %s, which the Service does not have: change tcpRoute.tls, tls.only or service.omitPorts." $port.name | fail }}
 {{- end }}
 ---
 # AMQP.
@@ -66,6 +71,6 @@ spec:
   rules:
     - backendRefs:
         - name: {{ $full }}
-          port: {{ if .tls }}{{ $.Values.service.amqpsPort | default 5671 }}{{ else }}{{ $.Values.service.amqpPort }}{{ end }}
+          port: {{ $port.servicePort }}
 {{- end }}
 {{- end }}

@@ -7,6 +7,7 @@ shows that nothing changes and that no earlier run was left unfinished: it must 
 {{- $full := include "warren.fullname" . }}
 {{- $formed := (lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-formation" $full)).data | default dict }}
 {{- $pods := lookup "apps/v1" "StatefulSet" .Release.Namespace $full | dig "spec" "replicas" -1 | int }}
+{{- $api := include "warren.api" . | fromJson }}
 {{- $count := int .Values.replicaCount }}
 {{- $replicas := include "warren.replicas" . }}
 {{- $isSettled := and
@@ -46,14 +47,20 @@ spec:
               {{- include "warren.fromFormation" (list $ $key) | nindent 14 }}
                   optional: true
             {{- end }}
+            {{- with include "warren.jobCaEnv" . }}{{ trim . | nindent 12 }}{{ end }}
           command:
             - python3
             - -c
             - |
               {{- .Files.Get "files/scale.py" | trim | nindent 14 }}
             - --stateful-set={{ $full }}
-            - --address={}.{{ include "warren.nodesDomain" . }}:15672
+            - --address={}.{{ include "warren.nodesDomain" . }}:{{ $api.port }}
+            - --scheme={{ $api.name }}
             - --count={{ $count }}
             - --replicas={{ $replicas }}
             - --secret={{ include "warren.secret" . }}
+          {{- with include "warren.jobCaMount" . }}
+          volumeMounts: {{- trim . | nindent 12 }}
+      volumes: {{- include "warren.jobCaVolume" $ | trim | nindent 8 }}
+          {{- end }}
 {{- end }}

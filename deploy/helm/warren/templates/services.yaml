@@ -1,3 +1,4 @@
+{{- $ports := include "warren.ports" . | fromJsonArray -}}
 # Headless, for peer discovery: names of pods, also of those that are not ready, or a cluster that
 # was stopped as a whole could never find itself again.
 apiVersion: v1
@@ -10,34 +11,16 @@ spec:
   publishNotReadyAddresses: true
   selector: {{- include "warren.selector" . | nindent 4 }}
   ports:
-    - name: cluster
-      port: 7672
-      targetPort: cluster
-    {{- range $name, $port := include "warren.processPorts" . | fromJson }}
-    - name: {{ $name }}
-      port: {{ int $port }}
-    {{- end }}
-    - name: amqp
-      port: 5672
-      targetPort: amqp
-    - name: http
-      port: 15672
-      targetPort: http
-    - name: metrics
-      port: 15692
-      targetPort: metrics
-    {{- if include "warren.tlsSecret" . }}
-    - name: amqps
-      port: 5671
-      targetPort: amqps
-    - name: https
-      port: 15671
-      targetPort: https
-    {{- end }}
-    {{- range include "warren.optionalPorts" . | fromJsonArray }}
+    {{- range $ports }}
+    {{- if .isOpen }}
     - name: {{ .name }}
       port: {{ .port }}
       targetPort: {{ .name }}
+    {{- end }}
+    {{- end }}
+    {{- range $name, $port := include "warren.processPorts" . | fromJson }}
+    - name: {{ $name }}
+      port: {{ int $port }}
     {{- end }}
 ---
 # For clients: any node that is ready serves any queue.
@@ -52,44 +35,36 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- /* The other values of `service` are fields of Kubernetes. An empty one is left to its default. */}}
-  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "stompPort" "stompsPort" "webStompPort" "webStompsPort" "streamPort" "streamsPort" "nodePorts" "annotations" "labels" }}
+  {{- range $field, $value := omit .Values.service "type" "amqpPort" "amqpsPort" "httpPort" "httpsPort" "mqttPort" "mqttsPort" "webMqttPort" "webMqttsPort" "stompPort" "stompsPort" "webStompPort" "webStompsPort" "streamPort" "streamsPort" "omitPorts" "nodePorts" "annotations" "labels" }}
   {{- if or $value (kindIs "bool" $value) }}
   {{- dict $field $value | toYaml | nindent 2 }}
   {{- end }}
   {{- end }}
   selector: {{- include "warren.selector" . | nindent 4 }}
   ports:
-    - name: amqp
-      port: {{ .Values.service.amqpPort }}
-      targetPort: amqp
-      {{- with (.Values.service.nodePorts).amqp }}
-      nodePort: {{ . }}
-      {{- end }}
-    - name: http
-      port: {{ .Values.service.httpPort }}
-      targetPort: http
-      {{- with (.Values.service.nodePorts).http }}
-      nodePort: {{ . }}
-      {{- end }}
-    {{- if include "warren.tlsSecret" . }}
-    - name: amqps
-      port: {{ .Values.service.amqpsPort | default 5671 }}
-      targetPort: amqps
-      {{- with (.Values.service.nodePorts).amqps }}
-      nodePort: {{ . }}
-      {{- end }}
-    - name: https
-      port: {{ .Values.service.httpsPort | default 15671 }}
-      targetPort: https
-      {{- with (.Values.service.nodePorts).https }}
-      nodePort: {{ . }}
-      {{- end }}
-    {{- end }}
-    {{- range include "warren.optionalPorts" . | fromJsonArray }}
+    {{- range $ports }}
+    {{- if .isOnService }}
     - name: {{ .name }}
-      port: {{ get $.Values.service (printf "%sPort" .key) | default .port }}
+      port: {{ .servicePort }}
       targetPort: {{ .name }}
       {{- with get ($.Values.service.nodePorts | default dict) .key }}
       nodePort: {{ . }}
       {{- end }}
     {{- end }}
+    {{- end }}
+{{- $api := include "warren.api" . | fromJson }}
+{{- if not $api.isOnService }}
+---
+# The HTTP API for the chart's jobs and routes. Whatever service.type says, it stays inside the Kubernetes cluster.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $api.service }}
+  labels: {{- include "warren.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "warren.selector" . | nindent 4 }}
+  ports:
+    - name: {{ $api.name }}
+      port: {{ $api.servicePort }}
+      targetPort: {{ $api.name }}
+{{- end }}

@@ -1,6 +1,7 @@
 {{- /* Nothing in the pod template may depend on replicaCount or cluster.replicas: a change of it restarts all pods. */ -}}
 {{- $envFrom := include "warren.list" (list . "envFrom") | fromJsonArray -}}
 {{- $initContainers := include "warren.list" (list . "initContainers") | fromJsonArray -}}
+{{- $api := include "warren.api" . | fromJson -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -12,7 +13,7 @@ spec:
   # All nodes start at once: the first one alone has no majority, and would wait for the others for ever.
   podManagementPolicy: Parallel
   # One node after the other, from the last to the first. Each must have been ready for 10 s before the next one stops,
-  # so that it has caught up with what it missed.
+  # so that it has caught up with what it missed. The Job of rollout.yaml replaces the pods that are not ready.
   updateStrategy:
     type: RollingUpdate
     # Without it, a pod that is deleted before its turn can come back with the old template.
@@ -29,7 +30,7 @@ spec:
   template:
     metadata:
       labels: {{- include "warren.labelsWith" (list . .Values.podLabels) | nindent 8 }}
-      {{- $annotations := merge (deepCopy (.Values.podAnnotations | default dict)) (dict "kubectl.kubernetes.io/default-container" "warren") }}
+      {{- $annotations := include "warren.podAnnotations" . | fromJson }}
       {{- /* A node imports definitions when it starts, so a change of them restarts the pods. */}}
       {{- with include "warren.inlineDefinitions" . }}{{ $_ := set $annotations "checksum/definitions" (sha256sum .) }}{{ end }}
       annotations: {{- include "warren.texts" $annotations | nindent 8 }}
@@ -39,9 +40,7 @@ spec:
       # Variables like WARREN_PORT, which Kubernetes makes of services, are no settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ int64 .Values.terminationGracePeriodSeconds }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- with include "warren.imagePullSecrets" . }}{{ . | nindent 6 }}{{ end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . | quote }}
       {{- end }}
@@ -82,7 +81,7 @@ spec:
             - |
               {{- .Files.Get "files/restore.sh" | trim | nindent 14 }}
             - restore
-            - {{ include "warren.fullname" . }}:{{ .Values.service.httpPort }}
+            - {{ $api.name }}://{{ include "warren.apiAddress" . }}
             - {{ include "warren.backupTarget" .Values.restore | quote }}
             {{- if ne .Values.restore.backup "latest" }}
             - {{ printf "--backup=%s" .Values.restore.backup | quote }}
@@ -115,27 +114,15 @@ spec:
           envFrom: {{- toYaml . | nindent 12 }}
           {{- end }}
           ports:
-            - name: amqp
-              containerPort: 5672
-            - name: http
-              containerPort: 15672
-            - name: metrics
-              containerPort: 15692
-            - name: cluster
-              containerPort: 7672
+            {{- range include "warren.ports" . | fromJsonArray }}
+            {{- if .isOpen }}
+            - name: {{ .name }}
+              containerPort: {{ .port }}
+            {{- end }}
+            {{- end }}
             {{- range $name, $port := include "warren.processPorts" . | fromJson }}
             - name: {{ $name }}
               containerPort: {{ int $port }}
-            {{- end }}
-            {{- if include "warren.tlsSecret" . }}
-            - name: amqps
-              containerPort: 5671
-            - name: https
-              containerPort: 15671
-            {{- end }}
-            {{- range include "warren.optionalPorts" . | fromJsonArray }}
-            - name: {{ .name }}
-              containerPort: {{ .port }}
             {{- end }}
           lifecycle:
             preStop:
@@ -147,14 +134,15 @@ spec:
                   - |
                     {{- .Files.Get "files/pre-stop.sh" | trim | nindent 20 }}
                   - pre-stop
-                  - "15672"
+                  - "{{ (include "warren.port" (list . "http") | fromJson).port }}"
                   - {{ max 0 (sub (int64 .Values.terminationGracePeriodSeconds) 20) | quote }}
           {{- if ne (toString (.Values.startupProbe).enabled) "false" }}
           # A start takes up to 5 minutes where much was written before; only then is a node that does not answer restarted.
           startupProbe:
             httpGet:
               path: /health/live
-              port: http
+              port: {{ $api.name }}
+              scheme: {{ upper $api.name }}
             {{- include "warren.probeTiming" (list .Values.startupProbe (dict "periodSeconds" 2 "failureThreshold" 150)) | nindent 12 }}
           {{- end }}
           {{- if ne (toString (.Values.livenessProbe).enabled) "false" }}
@@ -162,7 +150,8 @@ spec:
           livenessProbe:
             httpGet:
               path: /health/live
-              port: http
+              port: {{ $api.name }}
+              scheme: {{ upper $api.name }}
             {{- include "warren.probeTiming" (list .Values.livenessProbe (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6)) | nindent 12 }}
           {{- end }}
           {{- if ne (toString (.Values.readinessProbe).enabled) "false" }}
@@ -172,7 +161,8 @@ spec:
           readinessProbe:
             httpGet:
               path: /health/ready?standbyok=true
-              port: http
+              port: {{ $api.name }}
+              scheme: {{ upper $api.name }}
             {{- include "warren.probeTiming" (list .Values.readinessProbe (dict "periodSeconds" 2 "timeoutSeconds" 3 "failureThreshold" 2)) | nindent 12 }}
           {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}

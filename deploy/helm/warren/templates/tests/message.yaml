@@ -20,3 +20,7 @@ spec:
           warren publish helm-test "one message"
           warren get helm-test --ack | grep "one message"
           warren queues delete helm-test
+      {{- with include "warren.jobCaMount" . }}
+      volumeMounts: {{- trim . | nindent 8 }}
+  volumes: {{- include "warren.jobCaVolume" $ | trim | nindent 4 }}
+      {{- end }}
