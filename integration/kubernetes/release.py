@@ -63,6 +63,10 @@ class Release:
     def pods(self) -> dict[str, Json]:
         return {pod["metadata"]["name"]: pod for pod in self.get("pods", SELECTOR)["items"]}
 
+    def jobs(self, component: str) -> list[Json]:
+        jobs = self.get("jobs")["items"]
+        return [job for job in jobs if job["metadata"]["name"].startswith(f"{FULL_NAME}-{component}-")]
+
     def delete_pods(self, *names: str) -> None:
         """Wait until they are gone. kubectl's own wait can go on for ever, if a new pod takes the name at once."""
 

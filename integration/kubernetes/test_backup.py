@@ -46,7 +46,7 @@ def back_up_and_destroy(release: Release, place: str) -> str:
     release.deploy("--reuse-values", f"--set=backup.schedule=* * * * *,{place}")
 
     def finished() -> list[str]:
-        jobs = release.get("jobs")["items"]
+        jobs = release.jobs("backup")
         assert not any(job["status"].get("failed") for job in jobs)
         return [job["metadata"]["name"] for job in jobs if job["status"].get("succeeded")]
 

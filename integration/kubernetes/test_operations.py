@@ -29,7 +29,7 @@ def secrets(release: Release) -> Json:
 
 def wait_for_jobs(release: Release, count: int) -> None:
     def succeeded() -> int:
-        return sum(job["status"].get("succeeded", 0) for job in release.get("jobs")["items"])
+        return sum(job["status"].get("succeeded", 0) for job in release.jobs("secrets"))
 
     release.kubernetes.wait_until("the Jobs have ended", lambda: succeeded() == count)
 
@@ -89,7 +89,7 @@ def test_backup_that_hangs_is_ended(blank: Release) -> None:
     blank.deploy(SMALL, "--set=replicaCount=1,cluster.replicas=1,backup.activeDeadlineSeconds=30", backup)
 
     def conditions() -> list[Json]:
-        return [each for job in blank.get("jobs")["items"] for each in job["status"].get("conditions", [])]
+        return [each for job in blank.jobs("backup") for each in job["status"].get("conditions", [])]
 
     blank.kubernetes.wait_until(
         "the Job is ended", lambda: any(each.get("reason") == "DeadlineExceeded" for each in conditions())

@@ -80,6 +80,17 @@ def test_upgrade_reuses_the_values_of_the_release(server: ApiServer, tmp_path: P
 
 
 @pytest.mark.long
+def test_held_upgrade_goes_back_to_the_chart_of_the_release(server: ApiServer, tmp_path: Path) -> None:
+    last = chart_of(NEWEST, tmp_path)
+    helm(*release(server, "install", chart=last))
+    before = server.objects[STATEFUL_SET]["spec"]["template"]
+    helm(*release(server, "upgrade", "--reuse-values", "--set=settings.hold_upgrade=true"))
+    helm(*release(server, "upgrade", "--reset-values", chart=last))
+    assert server.objects[STATEFUL_SET]["spec"]["template"] == before
+    assert [path for path in server.objects if "rollout" in path] == []
+
+
+@pytest.mark.long
 def test_defaults_that_were_reused_since_the_first_chart_can_be_left(
     server: ApiServer, tmp_path: Path
 ) -> None:
