@@ -145,6 +145,14 @@ def test_first_pods_are_the_founders(
     assert (config.name, config.may_bootstrap) == (pod, pod[-1] in founders)
 
 
+def test_pods_that_may_not_exist_are_looked_up_by_their_full_names(
+    container: Container, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(socket, "getfqdn", lambda: "mq-0.all.shop.svc.cluster.local")
+    config = container.load(K8S, RABBITMQ_NODENAME="rabbit@mq-0.all.shop", **COOKIE)
+    assert [each.host for each in config.seeds] == [f"mq-{each}.all.shop.svc.cluster.local" for each in "12"]
+
+
 def test_pod_whose_node_is_named_by_its_address(
     container: Container, monkeypatch: pytest.MonkeyPatch
 ) -> None:
