@@ -5,8 +5,8 @@ its leaderships, so nobody has to wait for an election.
 
 Every node needs the leader of every group. Raft keeps a leader that reaches a majority, so a leader at one end of a
 broken link transfers leadership to a voter that reaches more nodes. It also keeps a leader that commits
-nothing, so a degraded node (stall_detector.py) gives up its leaderships. A node with a damaged store leads only if no
-other is as well connected.
+nothing, so a degraded node (stall_detector.py) gives up its leaderships. A node with a damaged store, or in
+maintenance, leads only if no other is as well connected.
 """
 
 from collections.abc import Mapping
@@ -48,7 +48,7 @@ class LeaderBalancer:
             preferred = roster.placements[group.id].leader
             if preferred not in group.raft.configuration.voters:
                 continue
-            if preferred == self._node:
+            if preferred == self._node and not self._detector.reports_health(preferred, Health.MAINTENANCE):
                 # Only if no campaign is in flight: one may still wait for votes, or for the own vote to be durable.
                 if group.raft.is_idle and self._detector.has_majority(group.raft.configuration.voters):
                     group.raft.campaign()
@@ -63,7 +63,7 @@ class LeaderBalancer:
                 return
 
     def _is_peer_stable(self, node: int, now_ms: int) -> bool:
-        if node not in self._detector.contacts or self._detector.reports_health(node, Health.DAMAGED):
+        if node not in self._detector.contacts or self._should_not_lead(node):
             return False
         if (report := self._peers[node].report) is not None and Health.LEASED not in report.health:
             return False  # it may have the whole log, and still be applying it
@@ -120,6 +120,9 @@ class LeaderBalancer:
         return max(able, key=lambda n: (-self._handicap(n), progress[n].match_index), default=0)
 
     def _handicap(self, node: int) -> int:
-        """A broken link counts for more than a damaged store."""
-        detector = self._detector
-        return 2 * detector.broken_link_count(node) + detector.reports_health(node, Health.DAMAGED)
+        """A broken link counts for more than a damaged store or maintenance."""
+        return 2 * self._detector.broken_link_count(node) + self._should_not_lead(node)
+
+    def _should_not_lead(self, node: int) -> bool:
+        reports = self._detector.reports_health
+        return reports(node, Health.DAMAGED) or reports(node, Health.MAINTENANCE)

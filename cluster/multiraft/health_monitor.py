@@ -60,7 +60,7 @@ class HealthMonitor:
             now_ms=clock.now_ms,
         )
         self.shortage = Health(0)
-        self.has_stalled = self._is_drained = self._is_damaged = False
+        self.has_stalled = self._is_drained = self._is_damaged = self.is_in_maintenance = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
         self.healthy_until_ms = self.report_due_ms = self.last_late_tick_ms = 0
         self.has_news = True
@@ -77,8 +77,12 @@ class HealthMonitor:
             self.shortage, self.healthy_until_ms = shortage, 0
 
     def set_drained(self, *, is_drained: bool) -> None:
-        """Whether this node is leaving, and its clients have gone."""
+        """Whether this node is leaving or in maintenance, and its clients have gone."""
         self._is_drained = is_drained
+
+    def set_maintenance(self, *, is_on: bool) -> None:
+        """In maintenance a node keeps its replicas and votes, but leaves clients and leaderships to the others."""
+        self.is_in_maintenance, self.healthy_until_ms = is_on, 0
 
     def set_damaged(self, *, is_damaged: bool) -> None:
         """Whether this node's store has damage that only a rebuild removes."""
@@ -199,6 +203,8 @@ class HealthMonitor:
         health = self.shortage | Health.DRAINED if self._is_drained else self.shortage
         if self._is_damaged:
             health |= Health.DAMAGED
+        if self.is_in_maintenance:
+            health |= Health.MAINTENANCE
         is_stuck = self.leases.lapsed and self._store.is_full
         if is_stuck or self._replicas.is_recovering:
             health |= Health.RECOVERING

@@ -295,13 +295,14 @@ class Health(IntFlag):
     LOW_ON_MEMORY = 2
     RECOVERING = 4  # it lacks data that its disk has lost or has no space for, so no majority can count on it
     LEASED = 8  # it has its lease in every group (cluster/membership/leases.py)
-    DRAINED = 16  # it is leaving, and its clients have gone
+    DRAINED = 16  # it is leaving or in maintenance, and its clients have gone
     SLOW_DISK = 32  # its writes have been late for a while (cluster/membership/stall_detector.py)
     STARVED = 64  # its event loop has been behind for a while, for lack of processor time
     DEGRADED = 128  # for one of these two causes it is much slower than a majority, and wants no leadership
     STALLED = 256  # it is degraded, and so slow that it has closed its clients
     DAMAGED = 512  # its store waits for a rebuild, so it should not lead (cluster/repair/store_repair.py)
     RECLAIMING = 1024  # it is low on memory, but still frees what it can, which may be enough
+    MAINTENANCE = 2048  # it is about to be stopped, so it takes no clients and should not lead
     SHORTAGE = LOW_ON_DISK | LOW_ON_MEMORY | RECLAIMING
 
 

@@ -139,7 +139,7 @@ class Frontend:
         self.is_cut_off = self._is_retired = False
         self._on_alarm: Callable[..., None] | None = None
         self._unleased_groups: Collection[int] = ()
-        self.is_draining = False  # the node leaves its cluster, and takes no new clients
+        self.is_draining = False  # the node leaves its cluster or is in maintenance, and takes no new clients
 
     # The shell's side: sockets and time
 
