@@ -24,7 +24,7 @@ def main() -> int:
 
 
 def _load_command() -> Callable[[], int]:
-    if sys.argv[1:2] in (["rabbitmqctl"], ["rabbitmqadmin"], ["rabbitmq-plugins"]):
+    if sys.argv[1:2] in (["rabbitmqctl"], ["rabbitmqadmin"], ["rabbitmq-plugins"], ["rabbitmq-upgrade"]):
         from node.cli.rabbitmq_tools.main import main as run_tool  # noqa: PLC0415 - with a parser of their own
 
         return partial(run_tool, sys.argv[1], sys.argv[2:])

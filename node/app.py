@@ -66,6 +66,7 @@ from node.runtime.login_gate import LoginGate
 from node.runtime.memory_wait import wait_for_memory
 from node.runtime.monitor import ClusterMonitor
 from node.runtime.out_of_memory import OomRecovery, watch_replay
+from node.runtime.port_switch import PortSwitch, listens_only_while_ready
 from node.runtime.processes.channel import Orders, Report
 from node.runtime.processes.participant import SupervisedProcess
 from node.runtime.processes.shares import memory_limit_of
@@ -80,6 +81,8 @@ from node.runtime.rabbitmq_compat.image import (
     write_addresses,
 )
 from node.runtime.rabbitmq_compat.live_plugins import LivePlugins
+from node.runtime.rabbitmq_compat.maintenance import Maintenance
+from node.runtime.rabbitmq_compat.tool_socket import ToolSocket
 from node.runtime.resource_alarms import ResourceAlarms
 from node.runtime.resync import restart_after_bus_error, resync
 from node.runtime.roster_follower import RosterFollower, admit
@@ -304,6 +307,7 @@ class Node:
         self._build_network()
         driver.attach(self._writer.submit, self._network.send, self._listener.execute)
         self._build_management()
+        self._build_port_switch()
         self._process_reconciler = ProcessReconciler(core.host.membership, core.node_id, config.processes)
         self._housekeeping = Housekeeping(
             core,
@@ -371,6 +375,13 @@ class Node:
             config, self._listener, self._resources.tls, lambda now, port: session_factory_of(now, core, port)
         )
         self._links = LinkRunner(config, core, self._listener, self._driver.schedule_turn_if_work)
+
+    def _build_port_switch(self) -> None:
+        switch = self._port_switch = PortSwitch(self._config, self._core, self._status, self._ports)
+        maintenance = Maintenance(self._core.host, on_change=switch.check, wake=self._driver.wake)
+        self._tool_socket = ToolSocket(
+            {"plugins": self._plugins.reload, "drain": maintenance.drain, "revive": maintenance.revive}
+        )
 
     def _build_network(self) -> None:
         bootstrap, driver, host = self._bootstrap, self._driver, self._core.host
@@ -597,11 +608,12 @@ class Node:
             self._tasks.append(
                 await begin_load(self._core, self._administration, resources.definitions, self._stop)
             )
-        await self._ports.start(resources.clients)
-        if is_image():
-            await self._plugins.start(self._siblings.process)
         if not self._siblings.is_supervised:
-            self._spawn(self._ports.follow_retirement(self._core, self._stop, self._fail))
+            await self._port_switch.start(resources.clients, self._driver)
+            self._spawn(self._port_switch.run(self._stop, self._fail))
+        if is_image():
+            await self._tool_socket.start(self._siblings.process)
+            await self._plugins.catch_up()
         self._status.serving = True
         self._out_of_memory.serve(watch_replay(self._core.host.groups))
         self._links.start()
@@ -626,7 +638,8 @@ class Node:
     async def _announce_ready(self) -> None:
         """Scripts connect when they read these lines. By then all processes of the node should take clients."""
         config = self._config
-        while self._siblings.is_supervised and self._status.unready_reason() is not None:
+        opens_later = self._siblings.is_supervised or listens_only_while_ready(config)
+        while opens_later and self._status.unready_reason() is not None:
             if self._stop.is_set():
                 return
             await pause(self._stop, TICK_MS / 1000)
@@ -666,7 +679,7 @@ class Node:
         """Stop the client ports first and the store last. Writes that were submitted still complete."""
         self._status.serving = False
         self._siblings.report(Report("is stopping", is_done=True))
-        self._plugins.close()
+        self._tool_socket.close()
         self._alarms.stop()
         self._housekeeping.stop()
         self._scrubber.cancel()

@@ -122,7 +122,7 @@ RUN chmod 4755 /usr/local/libexec/warren-make-data \
     && echo '[rabbitmq_management,rabbitmq_prometheus].' > /etc/rabbitmq/enabled_plugins \
     && touch /etc/rabbitmq/conf.d/10-defaults.conf \
     && chown rabbitmq:rabbitmq /etc/rabbitmq/enabled_plugins /etc/rabbitmq/conf.d/10-defaults.conf \
-    && chmod 664 /etc/rabbitmq/enabled_plugins
+    && chmod 664 /etc/rabbitmq/enabled_plugins /etc/rabbitmq/conf.d/10-defaults.conf
 COPY cluster /opt/warren/src/cluster
 COPY node /opt/warren/src/node
 # Only what a strict umask has left unreadable is changed: a chmod copies the file into this layer.

@@ -18,7 +18,7 @@ class Shell:
 
     def __init__(self, home: Path, port: int) -> None:
         self.home = home
-        for name in ("rabbitmqadmin", "rabbitmq-plugins"):
+        for name in ("rabbitmqadmin", "rabbitmq-plugins", "rabbitmq-queues", "rabbitmq-upgrade"):
             (home / name).symlink_to(DOCKER / "bin/rabbitmqctl")
         self.variables = {
             "PATH": f"{home}:{DOCKER}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",

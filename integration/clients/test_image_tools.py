@@ -109,3 +109,13 @@ def test_shovels_and_federation(shell: Shell) -> None:
     for command in (f"restart_federation_link {link['id']}", "restart_shovel s", "delete_shovel s"):
         assert shell.run(f"rabbitmqctl -q {command}") == ""
     assert shell.run("rabbitmqctl delete_shovel s").endswith("[69]\n")
+
+
+def test_node_that_a_script_cannot_join_to_a_cluster_stays_stopped(shell: Shell) -> None:
+    output = shell.run(
+        "rabbitmq-server -detached; rabbitmqctl stop_app; rabbitmqctl join_cluster rabbit@first; echo $?;"
+        "rabbitmq-server -detached; echo $?; warren-ready"
+    )
+    assert output.count("a script cannot make it join rabbit@first: list the nodes in") == 2
+    assert [line for line in output.splitlines() if line.isdecimal()] == ["70", "2"]
+    assert "nobody listens" in output

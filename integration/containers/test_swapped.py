@@ -225,3 +225,14 @@ def test_definitions_are_there_when_the_log_says_that_it_has_started(run: Callab
     broker = run(volumes=[f"{definitions}:/d.json:ro"], environment={"WARREN_DEFINITIONS": "/d.json"})
     assert "definitions: imported" in log(broker).partition(STARTED)[0]
     assert_guest_is_refused(broker)
+
+
+@pytest.mark.parametrize(
+    "write", ["rabbitmq-plugins enable rabbitmq_mqtt", "echo 'heartbeat = 5' >> /etc/rabbitmq/rabbitmq.conf"]
+)
+def test_write_that_needs_root_names_the_tag(
+    run: Callable[..., Container], tmp_path: Path, write: str
+) -> None:
+    command = ["bash", "-c", f"{write}; rabbitmq-server"]
+    container = run(command=command, volumes=[f"{tmp_path / 'new'}:/etc/rabbitmq"])
+    assert "use the tag of the image that ends in -root" in log(container)

@@ -166,6 +166,7 @@ class CoreStatus:
         self._onsets = ConditionStartTimes(view.now_ms)
         self._standbys = StandbyStatus(config, view, cluster_id)
         self.serving = False
+        self.are_ports_closed = False  # they follow the readiness, a moment later
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in view.shards]
         )
@@ -242,7 +243,8 @@ class CoreStatus:
         row: dict[str, Any] = {"alarms": alarms, "behind": behind, "partitions": partitions}
         if self._cluster.own_state() is State.JOINING:
             row["copied"] = self._members.copied()._asdict() | {"of": len(self._cluster.replicas)}
-        return row | {"being_drained": self._cluster.own_state() is State.LEAVING}
+        is_leaving = self._cluster.own_state() is State.LEAVING
+        return row | {"being_drained": is_leaving or self._view.health.is_in_maintenance}
 
     async def queues(
         self, start: int, count: int, vhosts: Collection[str] | None
@@ -265,12 +267,15 @@ class CoreStatus:
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
     def unready_reason(self) -> str | None:
-        return self.own_unready_reason() or self._siblings.unready_reason()
+        reason = self.own_unready_reason() or self._siblings.unready_reason()
+        return reason or ("starting" if self.are_ports_closed else None)
 
     def own_unready_reason(self) -> str | None:
         """Of this process alone."""
         if self._cluster.own_state() is State.LEAVING:
             return "is leaving the cluster"
+        if self._view.health.is_in_maintenance:
+            return "is in maintenance, until it is restarted or `rabbitmq-upgrade revive` is run"
         if self._cluster.own_state() is State.JOINING:
             copied, groups = self._members.copied(), len(self._cluster.replicas)
             return f"is joining the cluster: {copied.groups} of {groups} groups and {copied.bytes >> 20} MiB are copied"

@@ -1,13 +1,11 @@
 """Opens the ports for clients, with the layers between the socket and the session on each."""
 
-import asyncio
 import logging
 import socket
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 
 from node.config.settings import Config
-from node.core import NodeCore
 from node.net.layer import ProtocolFactory
 from node.net.listener import Listener
 from node.net.sockets import listen
@@ -89,24 +87,6 @@ class ClientPorts:
         for port in [port for port in self._sessions if port not in wanted]:
             self._listener.close_port(self._listening_sockets.pop(port, []), self._sessions.pop(port))
             logger.info("node %s closes its port %s", config.name, port.setting)
-
-    async def follow_retirement(
-        self, core: NodeCore, stop: asyncio.Event, on_failure: Callable[[Exception], None]
-    ) -> None:
-        """Keep the ports, now open, closed while the cluster is retired. A `SupervisedProcess` does that itself."""
-        changed, is_open = asyncio.Event(), True
-        core.loops.retiring.on_change = changed.set
-        while not stop.is_set():
-            was_open, is_open = is_open, core.metadata.standbys.retirement is None
-            if was_open and not is_open:
-                self.stop_accepting()
-            elif is_open and not was_open:
-                try:
-                    await self.reopen()
-                except StartupError as error:
-                    on_failure(error)
-            await changed.wait()
-            changed.clear()
 
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()

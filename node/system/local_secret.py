@@ -20,8 +20,8 @@ def addresses_file(root: Path = Path("/")) -> Path:
     return Path(os.environ.get("ADDRESSES_FILE") or root / "dev/shm/warren-addresses")
 
 
-def plugins_socket(process: int | str) -> Path:
-    """Where a process of a node in the image hears that the plugins have changed."""
+def tool_socket(process: int | str) -> Path:
+    """Where a process of a node in the image takes the requests of `rabbitmq-plugins` and `rabbitmq-upgrade`."""
     return Path(f"{addresses_file()}-{process}.sock")
 
 

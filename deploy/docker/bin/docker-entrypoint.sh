@@ -19,6 +19,12 @@ if [[ ${DROP_ROOT-} ]]; then
   [[ $EUID != 0 ]] || exec gosu rabbitmq warren "$@"
 fi
 
+# RabbitMQ's image runs a command as root. The errors of `cp` or of a redirection would not say how to get that.
+if [[ $EUID != 0 && $* =~ (\>|(^|[\ \;])(cp|mv|tee|sed|touch|mkdir|chown|chmod)\ )[^\;\&\|]*/etc/rabbitmq ]]; then
+  echo "docker-entrypoint.sh: this command does not run as root:" \
+    "if it may not write to /etc/rabbitmq, use the tag of the image that ends in -root" >&2
+fi
+
 case ${1-} in
   rabbitmq* | */* | bash | sh | env | sleep | tail | warren | warren-ready | warren-replica | docker-entrypoint.sh)
     [[ $1 == -* ]] || exec "$@" ;;

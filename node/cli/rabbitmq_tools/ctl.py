@@ -25,6 +25,7 @@ from node.cli.rabbitmq_tools.api import (
 )
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
+from node.cli.rabbitmq_tools.join import join_cluster
 from node.storage.pid_file import read_pid
 
 SHORT_OPTIONS = {
@@ -46,17 +47,25 @@ SWITCHES = {
     "if_empty",
     "if_unused",
     "pre_hashed_password",
+    "ram",
+    "disc",
 }
 COMMON_OPTIONS = {*SHORT_OPTIONS.values(), "no_table_headers", "formatter", "erlang_cookie"}
 WAIT_S_MAX = 60
 POLL_S = 0.1
 HASH_ALGORITHMS = ("sha256", "sha512", "md5")
+JOIN_COMMAND = Command(
+    "seed",
+    "Clustering node with {seed}",
+    lambda api, values: join_cluster(api, values["seed"], stop=_stop),
+    {"ram": "", "disc": ""},
+)
 
 
 def run(arguments: list[str]) -> None:
     words, options = split_options(arguments, short=SHORT_OPTIONS, switches=SWITCHES)
     name, *words = words or ["help"]
-    command = COMMANDS.get(name)
+    command = JOIN_COMMAND if name == "join_cluster" else COMMANDS.get(name)
     if name == "help":
         print(
             "\n".join(

@@ -3,12 +3,17 @@
 import signal
 
 from node.cli.http_client import RequestError
-from node.cli.rabbitmq_tools import admin, ctl, plugins
+from node.cli.rabbitmq_tools import admin, ctl, plugins, upgrade
 from node.cli.rabbitmq_tools.api import EXIT_BAD_DATA, EXIT_UNAVAILABLE, Failure, warn
 from node.config.textfile import TextError
 from node.fatal_errors import ConfigError
 
-TOOLS = {"rabbitmqctl": ctl.run, "rabbitmqadmin": admin.run, "rabbitmq-plugins": plugins.run}
+TOOLS = {
+    "rabbitmqctl": ctl.run,
+    "rabbitmqadmin": admin.run,
+    "rabbitmq-plugins": plugins.run,
+    "rabbitmq-upgrade": upgrade.run,
+}
 
 
 def main(tool: str, arguments: list[str]) -> int:

@@ -1,13 +1,10 @@
 """`rabbitmq-plugins`: edits the file enabled_plugins, and has a running node follow it."""
 
-import json
 import os
-import socket
-from contextlib import suppress
 from pathlib import Path
-from typing import Any
 
 from node.cli.rabbitmq_tools.api import EXIT_UNAVAILABLE, EXIT_USAGE, Failure, local_node, split_options, warn
+from node.cli.rabbitmq_tools.processes import ask_processes
 from node.config.rabbitmq_plugins import (
     PLUGINS_BUILT_IN,
     PLUGINS_BY_PROTOCOL,
@@ -17,7 +14,7 @@ from node.config.rabbitmq_plugins import (
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
 from node.storage import fsync
-from node.system.local_secret import addresses_file, plugins_socket
+from node.system.local_secret import addresses_file
 
 SHORT_OPTIONS = {
     "-q": "quiet",
@@ -28,7 +25,6 @@ SHORT_OPTIONS = {
     "-n": "node",
 }
 SWITCHES = {"quiet", "silent", "minimal", "enabled", "implicitly_enabled", "offline", "online"}
-ANSWER_S_MAX = 60
 PLUGINS_NEEDING_RESTART = ("rabbitmq_auth_backend_", "rabbitmq_event_exchange")
 
 
@@ -76,23 +72,29 @@ def _write(file: Path, plugins: set[str]) -> bool:
     try:
         fsync.overwrite(file, f"[{','.join(sorted(plugins))}].\n".encode(), is_public=True)
     except OSError as error:
-        warn(f"rabbitmq-plugins: {file}: {error.strerror}: name the plugins in RABBITMQ_ENABLED_PLUGINS")
+        remedy = "name the plugins in RABBITMQ_ENABLED_PLUGINS"
+        if isinstance(error, PermissionError) and os.geteuid() != 0:
+            remedy = f"use the tag of the image that ends in -root, or {remedy}"
+        warn(f"rabbitmq-plugins: {file}: {error.strerror}: {remedy}")
         return False
     return True
 
 
 def _apply(file: Path, *, before: set[str], wanted: set[str]) -> None:
-    """A change that the node refuses is undone, because the node would not start with it either."""
+    """A change that the node refuses is undone, because the node would not start with it either.
+
+    A process that is still starting reads the file by itself.
+    """
     try:
-        answers = _request_plugin_reload() if (before | wanted) & PLUGINS_WITH_PORTS else []
-        if errors := [each["error"] for each in answers if each["error"]]:
+        answers = ask_processes("plugins") if (before | wanted) & PLUGINS_WITH_PORTS else []
+        if errors := [each.error for each in answers if each.error]:
             if wanted != before and _write(file, before):
-                _request_plugin_reload()
+                ask_processes("plugins")
             raise Failure(f"the plugins stay as they were: {errors[0]}")
     except (OSError, ValueError) as error:
         warn(f"rabbitmq-plugins: the node did not answer ({error}), so its ports change at its next start")
         return
-    for note in answers[0]["notes"] if answers else ():
+    for note in answers[0].notes if answers else ():
         warn(f"rabbitmq-plugins: {note}")
     for protocol, plugins in PLUGINS_BY_PROTOCOL.items() if answers else ():
         if (
@@ -105,18 +107,6 @@ def _apply(file: Path, *, before: set[str], wanted: set[str]) -> None:
         late := sorted(name for name in before ^ wanted if name.startswith(PLUGINS_NEEDING_RESTART))
     ):
         warn(f"rabbitmq-plugins: these change at the next start of the node: {' '.join(late)}")
-
-
-def _request_plugin_reload() -> list[dict[str, Any]]:
-    """The answer of each process; see `LivePlugins`. One that does not listen yet reads the file when it does."""
-    pattern, answers = plugins_socket("*"), []
-    for path in sorted(pattern.parent.glob(pattern.name)):
-        with socket.socket(socket.AF_UNIX) as process, suppress(ConnectionRefusedError, FileNotFoundError):
-            process.settimeout(ANSWER_S_MAX)
-            process.connect(str(path))
-            with process.makefile() as answer:
-                answers.append(json.load(answer))
-    return answers
 
 
 def _running_plugins() -> frozenset[str]:

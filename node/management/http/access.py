@@ -28,6 +28,8 @@ from node.management.metrics.fairness import readable_uids
 from node.session.access.token_scopes import TryLater
 
 Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+CLUSTER_SIZE_PATH = "/api/health/checks/reached-target-cluster-size"
+"""The startup probe of RabbitMQ's cluster operator, which is public too."""
 
 
 @web.middleware
@@ -72,6 +74,8 @@ class AccessGuard:
     def _is_public(self, request: web.Request) -> bool:
         path = request.path
         if path in self.public_paths or (self.has_api and path.startswith("/api/")):
+            return True
+        if path.endswith(CLUSTER_SIZE_PATH):
             return True
         return path == TOTALS_PATH and not _may_be_rebinding(request)
 

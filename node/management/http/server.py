@@ -21,7 +21,7 @@ from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
 from node.management.api.server import LIFT_TIME_LIMIT_KEY, Api
 from node.management.http import malformed_requests
-from node.management.http.access import AccessGuard, Handler, reject_cross_site
+from node.management.http.access import CLUSTER_SIZE_PATH, AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
 from node.management.interfaces import StatusSource, UnansweredError
 from node.management.memory_holders import without_other_vhosts
@@ -332,16 +332,12 @@ def build(
     page.add_to(app)
     if sign_on_handlers is not None:
         sign_on_handlers.add_to(app)
-    if managed is not None:
-        # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
-        app.router.add_get("/api/health/checks/reached-target-cluster-size", _cluster_size_probe)
+    # RabbitMQ's operator puts `management.path_prefix` before its probe. No other path has such a prefix in Warren.
+    for prefix in ("", "/{prefix:(?!api/).+}"):
+        app.router.add_get(prefix + CLUSTER_SIZE_PATH, resources.cluster_size)
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
     app.router.add_route("*", r"/api/{path:[\s\S]+}", api or resources.api_unavailable)
     return app
-
-
-async def _cluster_size_probe(_request: web.Request) -> web.Response:
-    return web.json_response({"status": "ok"})
 
 
 @web.middleware
@@ -402,6 +398,18 @@ class _StatusHandlers:
 
     async def stoppable(self, _request: web.Request) -> web.Response:
         return _probe_response("stoppable", self._source.unstoppable_reason())
+
+    async def cluster_size(self, _request: web.Request) -> web.Response:
+        """As in RabbitMQ, nodes count also while they are down: a pod must be able to start without the others."""
+        if self._managed is None:
+            reason = f"this node {self._source.unready_reason()}"
+        else:
+            size = self._managed.view.health.reached_size()
+            target = self._managed.config().target_cluster_size
+            if size >= target:
+                return web.json_response({"status": "ok"})
+            reason = f"the cluster has {size} of {target} nodes"
+        return web.json_response({"status": "failed", "reason": reason}, status=503)
 
     async def api_unavailable(self, _request: web.Request) -> web.Response:
         """503 during bootstrap: a 404 would claim that the queue does not exist."""

@@ -9,7 +9,7 @@ from cluster.membership.outage import Outage, collapse_process_names
 from cluster.membership.stall_detector import LATE_MS
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health, HealthReport
-from cluster.roster import State, node_name_of
+from cluster.roster import LeaveReason, State, node_name_of
 from cluster.types import METADATA_GROUP
 from node.control.alarms import blocking_shortages
 
@@ -48,6 +48,10 @@ class ClusterHealth:
     def silent_peers(self) -> list[int]:
         return [node for node in self._detector.peers if node not in self._detector.contacts]
 
+    @property
+    def is_in_maintenance(self) -> bool:
+        return self._health.is_in_maintenance
+
     def has_majority(self) -> bool:
         return self._health.availability.has_majority
 
@@ -56,6 +60,12 @@ class ClusterHealth:
 
     def free_disk_bytes(self, node: int) -> int | None:
         return self._membership.lifecycle.usage.free.get(node)
+
+    def reached_size(self) -> int:
+        """How many nodes have joined, and were not drained. One that is down counts, even after its removal."""
+        roster = self._host.roster
+        gone = [each.name for each in roster.tombstones if each.departure is not LeaveReason.DRAINED]
+        return len({*roster.node_names, *map(node_name_of, gone)})
 
     def quorum_critical_groups(self) -> list[int]:
         """The groups that have no quorum without this node. A cluster of one node has none."""

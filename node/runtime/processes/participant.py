@@ -11,6 +11,7 @@ from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
 from node.runtime.client_ports import ClientPorts
+from node.runtime.port_switch import listens_only_while_ready, may_listen
 from node.runtime.processes.channel import Report
 from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
@@ -80,8 +81,10 @@ class SupervisedProcess:
         """While no process is ready, the first one treats clients as a node of one process does."""
         if not self.status.serving or self.siblings.process > self.config.processes:
             return False
-        if self.core.metadata.standbys.retirement is not None:
+        if not may_listen(self.core):
             return False
+        if listens_only_while_ready(self.config):
+            return is_ready
         return is_ready or (self.siblings.is_first and not self.siblings.is_any_ready)
 
     async def _set_listening(self, *, is_wanted: bool) -> None:

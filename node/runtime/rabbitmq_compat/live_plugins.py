@@ -1,15 +1,13 @@
 """Opens and closes the ports of protocol plugins while a node runs in the image.
 
-`rabbitmq-plugins` edits enabled_plugins, and then connects to a Unix socket of each process of the node. The process
-reads its settings again, and answers with a JSON object of `notes` and an `error`.
+`rabbitmq-plugins` edits enabled_plugins, and then tells each process of the node (tool_socket.py), which reads its
+settings again.
 """
 
 import asyncio
-import json
 import logging
 import os
 from collections.abc import Awaitable, Callable
-from contextlib import closing
 from importlib import import_module
 
 from node.config.rabbitmq_plugins import PLUGINS_BY_PROTOCOL
@@ -17,8 +15,8 @@ from node.config.settings import Config, ConfigError
 from node.net.tls.certificates import CertificateError
 from node.runtime.protocols import PROTOCOLS
 from node.runtime.rabbitmq_compat.sources import read_plugins
+from node.runtime.rabbitmq_compat.tool_socket import ToolError
 from node.storage.data_directory import StartupError
-from node.system.local_secret import plugins_socket
 from node.system.logs import warn_always
 
 logger = logging.getLogger(__name__)
@@ -39,33 +37,22 @@ class LivePlugins:
         self._reload_config = reload
         self._apply = apply
         self._lock = asyncio.Lock()
-        self._server: asyncio.Server | None = None
 
-    async def start(self, process: int) -> None:
+    async def catch_up(self) -> None:
         """The plugins may have changed during the start, or since a supervisor has read the settings."""
-        path = plugins_socket(process)
         try:
-            path.unlink(missing_ok=True)
-            self._server = await asyncio.start_unix_server(self._answer, path)
-            path.chmod(0o600)
             if read_plugins(os.environ) != self._config.plugins:
                 await self._apply_plugin_changes()
         except _RELOAD_ERRORS as error:
             logger.warning("changes of the plugins may need a restart: %s", error)
 
-    def close(self) -> None:
-        if self._server is not None:
-            self._server.close()
-
-    async def _answer(self, _reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        with closing(writer):
-            try:
-                notes, reason = await self._apply_plugin_changes(), ""
-            except _RELOAD_ERRORS as error:
-                logger.warning("the plugins stay as they were: %s", error)
-                notes, reason = [], str(error)
-            if not writer.is_closing():
-                writer.write(json.dumps({"notes": notes, "error": reason}).encode())
+    async def reload(self) -> list[str]:
+        """Raises ToolError."""
+        try:
+            return await self._apply_plugin_changes()
+        except _RELOAD_ERRORS as error:
+            logger.warning("the plugins stay as they were: %s", error)
+            raise ToolError(str(error)) from None
 
     async def _apply_plugin_changes(self) -> list[str]:
         """Returns the warnings that the node did not have at its start."""

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from node import RABBITMQ_VERSION
+from node.management.http.access import CLUSTER_SIZE_PATH
 from node.management.interfaces import AlarmStatus
 from node.runtime.rabbitmq_compat.image import publish_addresses
 from tests.runtime.rabbitmq_compat.conftest import Container
@@ -118,9 +119,37 @@ def test_checks_of_listeners_and_alarms_can_fail(node: Node) -> None:
 
 
 @pytest.mark.parametrize(
+    ("path", "check"),
+    [
+        ("/health/stoppable", "rabbitmq-queues check_if_node_is_quorum_critical"),
+        (CLUSTER_SIZE_PATH, "rabbitmq-upgrade has_reached_target_cluster_size"),
+    ],
+)
+def test_check_of_the_cluster_asks_its_own_probe(node: Node, path: str, check: str) -> None:
+    node.is_ready = False
+    assert node.run(check)[0] == 69
+    node.passing_path = path
+    assert node.run(check)[0] == 0
+
+
+def test_older_startup_probe_of_the_operator_prints_true_or_false(node: Node) -> None:
+    probe = "rabbitmqctl eval rabbit_nodes:reached_target_cluster_size()."
+    node.is_ready = False
+    assert node.run(probe) == (0, "false\n")
+    node.passing_path = CLUSTER_SIZE_PATH
+    assert node.run(probe) == (0, "true\n")
+    assert node.run("rabbitmqctl eval node().")[0] == 64
+
+
+def test_stop_hook_does_not_wait_for_a_node_that_has_ended(node: Node) -> None:
+    node.shutdown()
+    node.server_close()
+    assert node.run("rabbitmq-upgrade await_online_quorum_plus_one -t 604800")[0] == 69
+
+
+@pytest.mark.parametrize(
     ("line", "advice"),
     [
-        ("rabbitmqctl join_cluster rabbit@n1", "use the setting WARREN_SEEDS on a node without data\n"),
         ("rabbitmqctl forget_cluster_node rabbit@n4", "use warren drain\n"),
         ("rabbitmqctl -n rabbit@another status", "use warren status --url\n"),
         ("rabbitmq-diagnostics observer", "use warren --help\n"),

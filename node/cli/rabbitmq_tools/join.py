@@ -1,0 +1,46 @@
+"""`rabbitmqctl join_cluster`, by which start scripts ask for a cluster. Warren's nodes join only at their first start.
+
+Many scripts ignore the failure of a command, and some start the server once more. A node that went on alone would be
+a broker of its own behind the cluster's address. So it is stopped, and stays stopped for the life of its container.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from socket import gethostname
+
+from cluster.transport.resolver import is_ip_address
+from node.cli.rabbitmq_tools.api import Api, Failure, warn
+from node.system.local_secret import addresses_file
+
+REMEDY = (
+    "list the nodes in cluster_formation.classic_config.nodes, or set WARREN_NAME, WARREN_PEERS and "
+    "WARREN_CLUSTER_SECRET on each, and start them with empty data (docs/operations/rabbitmq-clusters.md)"
+)
+
+
+def join_cluster(api: Api, node: str, *, stop: Callable[[], None]) -> str:
+    """Returns a line if the node is in this one's cluster already. Raises Failure otherwise."""
+    members = api.call("GET", "cluster")["members"]
+    hosts = [gethostname()]
+    for member in members:
+        hosts += [member["name"], member["address"].rpartition(":")[0].strip("[]")]
+    if _short_name(node.rpartition("@")[2]) in map(_short_name, hosts):
+        return "The node is already a member of this cluster"
+    if len(members) > 1:
+        raise Failure(f"{node} is no member of this node's cluster, and Warren does not merge clusters")
+    reason = f"this is Warren, and a script cannot make it join {node}: {REMEDY}"
+    with suppress(OSError):
+        _refusal_file().write_text(f"{reason}\n")
+    warn(f"rabbitmqctl: {reason}")  # first, because the container may end with the node
+    stop()
+    raise Failure("the node has stopped, so that it does not serve clients apart from the cluster")
+
+
+def _short_name(host: str) -> str:
+    return host if is_ip_address(host) else host.lower().partition(".")[0]
+
+
+def _refusal_file() -> Path:
+    """deploy/docker/bin/rabbitmq-server reads it."""
+    return Path(f"{addresses_file()}-refusal")
