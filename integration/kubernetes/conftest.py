@@ -10,6 +10,7 @@ import pytest
 
 from integration.kubernetes import cluster, network
 from integration.kubernetes.cluster import Kubernetes
+from integration.kubernetes.deployment import Deployment
 from integration.kubernetes.programs import Missing
 from integration.kubernetes.release import WITH_MQTT, Release
 
@@ -56,6 +57,6 @@ def pytest_runtest_makereport(item: pytest.Function) -> Generator[None, pytest.T
     """The report of a failure has the pods' logs, which go with the Kubernetes."""
     report = yield
     if report.failed and report.when != "teardown":
-        for release in {each for each in item.funcargs.values() if isinstance(each, Release)}:
+        for release in {each for each in item.funcargs.values() if isinstance(each, Deployment)}:
             report.sections.append((f"pods in {release.namespace}", release.describe()))
     return report

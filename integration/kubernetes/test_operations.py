@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from integration.kubernetes.cluster import IMAGE, Json
-from integration.kubernetes.release import FULL_NAME, NAME, PODS, ROOT, Release
+from integration.kubernetes.deployment import ROOT
+from integration.kubernetes.release import FULL_NAME, NAME, PODS, Release
 from integration.kubernetes.scenes import CLAIM, SMALL
 from tests.helm.tool import CHART
 

@@ -10,7 +10,7 @@ import pytest
 
 from integration.harness import wait_for
 from integration.kubernetes.cluster import WAIT_S_MAX
-from integration.kubernetes.release import ROOT
+from integration.kubernetes.deployment import ROOT
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
