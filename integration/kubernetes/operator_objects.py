@@ -103,12 +103,12 @@ def _pod(spec: Spec) -> Json:
         {"name": "plugins", "mountPath": "/operator"},
     ]
     cookie = "/var/lib/rabbitmq/.erlang.cookie"
-    script = f"cp /tmp/files/cookie {cookie} && chmod 600 {cookie} && cp /tmp/files/enabled_plugins /operator"
+    script = f"cp /files/cookie {cookie} && chmod 600 {cookie} && cp /files/enabled_plugins /operator"
     setup = {
         "name": "setup-container",
         "image": spec.image,
         "command": ["sh", "-c", script],
-        "volumeMounts": [*shared, {"name": "files", "mountPath": "/tmp/files"}],
+        "volumeMounts": [*shared, {"name": "files", "mountPath": "/files"}],
         "securityContext": SECURITY,
     }
     return {

@@ -332,7 +332,7 @@ def build(
     page.add_to(app)
     if sign_on_handlers is not None:
         sign_on_handlers.add_to(app)
-    # RabbitMQ's operator puts `management.path_prefix` before its probe. No other path has such a prefix in Warren.
+    # RabbitMQ's operator puts the path prefix of rabbitmq.conf before its probe. No other path has one in Warren.
     for prefix in ("", "/{prefix:(?!api/).+}"):
         app.router.add_get(prefix + CLUSTER_SIZE_PATH, resources.cluster_size)
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
