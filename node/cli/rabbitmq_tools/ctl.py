@@ -25,8 +25,8 @@ from node.cli.rabbitmq_tools.api import (
 )
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
-from node.cli.rabbitmq_tools.join import join_cluster
 from node.storage.pid_file import read_pid
+lazy from node.cli.rabbitmq_tools.join import join_cluster  # it loads asyncio
 
 SHORT_OPTIONS = {
     "-p": "vhost",
