@@ -55,16 +55,17 @@ def test_broken_upgrade_spares_the_majority_and_rollback_mends_a_cluster_that_is
 
     blank.delete_pods(*PODS[:2])
     wait_for_crashes(blank, *PODS)
-    blank.helm("rollback", "1", "--wait")
+    blank.helm("rollback", "1")  # the `--wait` of Helm 4 gives up at the sight of a pod that crashes
+    blank.wait_healthy()
     assert "order-1" in blank.warren("get", "orders")
 
 
 def test_clients_go_on_while_an_upgrade_mends_the_first_pod(blank: Release) -> None:
     """Kubernetes stops the last pod first, which the majority needs until the Job has replaced the first one."""
-    blank.deploy(SMALL, "--wait")
-    blank.kubectl("set", "image", f"pod/{PODS[0]}", "warren=warren:absent")
-    blank.kubernetes.wait_until("the first pod is down", lambda: blank.ready() == set(PODS[1:]))
+    blank.deploy(SMALL, "--wait", "--set=image.pullPolicy=Never")
     with blank.traffic("mend-first-pod") as figures:
+        blank.kubectl("set", "image", f"pod/{PODS[0]}", "warren=warren:absent")
+        blank.kubernetes.wait_until("the first pod is down", lambda: blank.ready() == set(PODS[1:]))
         blank.deploy(SMALL, "--set=settings.heartbeat_s=50")
         blank.wait_healthy()
     assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
