@@ -91,6 +91,13 @@ def test_only_the_node_that_has_the_dns_name_founds(site: Site) -> None:
     assert take_all(second) == sent
 
 
+def test_ignored_key_is_logged_at_any_level(site: Site) -> None:
+    node = site.containers[0]
+    node.conf = "log.console.level = error\ncluster_partition_handling = autoheal\n"
+    node.start()
+    node.wait_logged("no effect in Warren: cluster_partition_handling")
+
+
 def test_doctor_finds_a_short_cookie(site: Site) -> None:
     for each in site.containers:
         each.variables["RABBITMQ_ERLANG_COOKIE"] = "crumbs"
