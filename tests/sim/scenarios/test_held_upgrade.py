@@ -2,9 +2,10 @@
 
 import pytest
 
+from cluster.replication import checkpoint
 from cluster.replication.version import FLOOR
 from node.broker.version import NEWEST
-from tests.node.parts import handles_of, host_of
+from tests.node.parts import groups_of, handles_of, host_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, consume, declare, publish, until, wait
 from tests.sim.workloads import Case
@@ -75,6 +76,32 @@ def test_shards_follow_the_metadata_although_all_nodes_restart_with_the_hold_and
     wait(cluster, 10_000)
     assert versions(cluster) == {NEWEST}
     assert len(consume(cluster, 2, "q")) == 5
+
+
+@pytest.mark.parametrize("is_finished", [False, True])
+def test_snapshot_is_staged_only_when_there_is_no_way_back(
+    monkeypatch: pytest.MonkeyPatch, is_finished: bool
+) -> None:
+    monkeypatch.setattr(checkpoint, "SMALL_STATE_BYTES_MAX", 0)
+    cluster, installs = held({1, 2, 3}), []
+    declare(cluster, client := client_of(cluster, 1), "q", durable=True)
+    if is_finished:
+        finish(cluster)
+    assert publish(cluster, client, "q", 5) == [True] * 5
+    cluster.crash(3)
+    cluster.resync(cluster.world.nodes[3])
+    for _ in range(20):
+        for node in (1, 2):
+            for group in groups_of(cluster.cores[node]).values():
+                group.compactor.request()
+        wait(cluster, 500)
+    cluster.world.on_flush.append(
+        lambda _, turn: installs.extend(each for each in turn.writes if each.install)
+    )
+    cluster.world.start(3)
+    wait(cluster, 5_000)
+    assert installs
+    assert any(each.install_staged for each in installs) == is_finished
 
 
 def test_idle_cluster_is_finished_at_once() -> None:
