@@ -7,7 +7,9 @@ import select
 import socket
 import sys
 import termios
+from collections.abc import Iterable
 from contextlib import ExitStack
+from itertools import combinations
 from typing import Any
 
 from node.config.addresses import Address, ListenAddresses
@@ -76,6 +78,15 @@ def _bind_address(address: Address, purpose: str, *, is_shared: bool) -> list[so
             opened.close()
         raise StartupError(f"cannot listen on {address} ({purpose}): {describe(error)}") from error
     return sockets
+
+
+def check_distinct(listeners: Iterable[tuple[str, Address]]) -> None:
+    """Raise StartupError if two settings need the same socket. Both could be bound, and one would fail to listen."""
+    resolved = [(setting, address, resolve(address, setting)) for setting, address in listeners]
+    for (setting, one, own), (other_setting, other, others) in combinations(resolved, 2):
+        is_same_host = one.is_wildcard or other.is_wildcard or not set(own).isdisjoint(others)
+        if setting != other_setting and one.port == other.port and is_same_host:
+            raise StartupError(f"{setting} and {other_setting} have the same port, {one.port}: change one")
 
 
 def resolve(address: Address, purpose: str) -> list[_BindAddress]:

@@ -12,7 +12,7 @@ from node.config.settings import Config
 from node.fatal_errors import ConfigError, StartupError
 from node.management.definitions.rehearsal import named_elsewhere, rehearse_import
 from node.management.definitions.section import InvalidDefinitions
-from node.net.sockets import resolve
+from node.net.sockets import check_distinct
 from node.runtime.load_definitions import DefinitionsFile
 from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.processes.supervisor import needs_supervisor, process_numbers
@@ -41,7 +41,7 @@ def check_config(config: Config) -> None:
         inspect_directory(config)
         if not config.cluster_secret and os.access(config.data, os.R_OK) and has_stored_peers(config.data):
             raise ConfigError(NO_SECRET_TEXT)
-        _check_listeners(config)
+        check_distinct(_listeners(config))
     except StartupError as error:
         raise ConfigError(str(error)) from error
     _warn_of_provider_ca(config)
@@ -70,18 +70,6 @@ def _warn_if_not_writable(data: Path) -> None:
     nearest = next(each for each in (data, *data.absolute().parents) if os.access(each, os.F_OK))
     if not os.access(nearest, os.W_OK | os.X_OK):
         logger.warning("data directory %s: a start fails unless its user may write to %s", data, nearest)
-
-
-def _check_listeners(config: Config) -> None:
-    listeners = [(setting, address, resolve(address, setting)) for setting, address in _listeners(config)]
-    for (setting, one, own), (other_setting, other, others) in combinations(listeners, 2):
-        is_anywhere = one.is_wildcard or other.is_wildcard
-        if (
-            setting != other_setting
-            and one.port == other.port
-            and (is_anywhere or not set(own).isdisjoint(others))
-        ):
-            raise ConfigError(f"{setting} and {other_setting} have the same port, {one.port}: change one")
 
 
 def _listeners(config: Config) -> Iterator[tuple[str, Address]]:

@@ -8,13 +8,12 @@ from contextlib import ExitStack
 from node.config.settings import Config
 from node.net.layer import ProtocolFactory
 from node.net.listener import Listener
-from node.net.sockets import listen
+from node.net.sockets import check_distinct, listen
 from node.net.tls.contexts import TlsContexts
 from node.net.websocket.transport import WebSockets
-from node.runtime.protocols import configured_ports
+from node.runtime.protocols import all_listeners, configured_ports
 from node.runtime.protocols.client_protocol import ClientPort
 from node.session.clients.client import SessionFactory
-from node.storage.data_directory import StartupError
 
 logger = logging.getLogger(__name__)
 
@@ -23,6 +22,7 @@ BoundPorts = Mapping[ClientPort, list[socket.socket]]
 
 def bind_ports(config: Config, *, is_shared: bool = False) -> BoundPorts:
     """`is_shared`: with the other processes of this node. Raises StartupError."""
+    check_distinct(all_listeners(config))
     return {
         port: listen(address, port.setting, is_shared=is_shared) for port, address in configured_ports(config)
     }
@@ -63,16 +63,11 @@ class ClientPorts:
         Raises:
             StartupError, CertificateError: nothing has changed.
         """
+        check_distinct(all_listeners(config))
         wanted = dict(configured_ports(config))
         added: dict[ClientPort, list[socket.socket]] = {}
         with ExitStack() as sockets:
             for port in [port for port in wanted if port not in self._sessions]:
-                others = [address for each in wanted if each != port for address in wanted[each]]
-                for address in wanted[port]:
-                    if any(map(address.may_collide, others)):
-                        raise StartupError(
-                            f"cannot listen on {address} ({port.setting}): another listener has that port"
-                        )
                 bound = listen(wanted[port], port.setting, is_shared=is_shared)
                 added[port] = [sockets.enter_context(each) for each in bound]
             if any(port.has_tls for port in added):

@@ -18,12 +18,12 @@ from cluster.roster import LeaveReason
 from node.config.addresses import Address, Member
 from node.config.settings import Config
 from node.fatal_errors import describe
-from node.net.sockets import listen
+from node.net.sockets import check_distinct, listen
 from node.runtime.processes.channel import Report, Reports, receive, send
 from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
 from node.runtime.processes.shares import address_of, check_shares
-from node.runtime.protocols import configured_ports
+from node.runtime.protocols import all_listeners, configured_ports
 from node.storage.data_directory import StartupError, claim
 from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers, read_roster
 from node.storage.site_record import finish_leaving, is_leaving
@@ -244,6 +244,7 @@ def claim_ports(config: Config, processes: list[int]) -> list[socket.socket]:
 
     Returns the claims, which hold while they are open. Raises StartupError.
     """
+    check_distinct(all_listeners(config))
     claims = []
     for port, address in configured_ports(config):
         # Without SO_REUSEPORT, so that any listener is in the way.

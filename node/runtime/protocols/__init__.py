@@ -24,6 +24,11 @@ lazy from node.session.control_loop import Service
 
 PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP, "stream": STREAM}
 """By the name of its package in node/protocols/."""
+LISTENER_SETTINGS: Final = (
+    *(port.setting for protocol in PROTOCOLS.values() for port in protocol.ports),
+    *("http", "https", "metrics", "metrics_tls"),
+)
+"""Those of the ports for clients and operators."""
 
 
 def client_ports() -> list[ClientPort]:
@@ -64,5 +69,4 @@ def configured_ports(config: Config) -> Iterator[tuple[ClientPort, ListenAddress
 
 def all_listeners(config: Config) -> list[tuple[str, Address]]:
     """Each address for clients and operators, with its setting."""
-    settings = (*(port.setting for port in client_ports()), "http", "https", "metrics", "metrics_tls")
-    return [(setting, address) for setting in settings for address in getattr(config, setting) or ()]
+    return [(setting, address) for setting in LISTENER_SETTINGS for address in getattr(config, setting) or ()]

@@ -1,31 +1,36 @@
 """Translates the keys of rabbitmq.conf that open and close ports. Each listener becomes an address of a setting."""
 
+from itertools import count
 from typing import Final
 
-from node.config.addresses import Address, parse_address
+from node.config.addresses import Address, parse_address, parse_addresses
 from node.config.rabbitmq_plugins import PLUGIN_PORTS, WEB_PLUGIN_PORTS
 from node.config.settings import ConfigError
+from node.runtime.protocols import LISTENER_SETTINGS
 from node.runtime.rabbitmq_compat.conf_keys import NODE_IP_VARIABLE, ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.restrictions import unsupported_key_error
 
 _ALL_INTERFACES: Final = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
+_USUAL_PORTS: Final = {"amqp": 5672, "http": 15672, "metrics": 15692}
 
 
 def translate_listeners(keys: Keys) -> None:
     """Raises ConfigError."""
-    _amqp(keys)
-    _management(keys)
-    _prometheus(keys)
+    closings = {"amqp": _amqp(keys), "http": _management(keys), "metrics": _prometheus(keys)}
     if entry := keys.take_flag("proxy_protocol"):
         keys.put("proxy_protocol_from", "0.0.0.0/0,::/0", entry)
     for protocol in PLUGIN_PORTS:
         _plugin(keys, protocol)
     for web in WEB_PLUGIN_PORTS:
         _web_plugin(keys, web)
+    for setting, closing in closings.items():
+        if closing is not None and setting not in keys.settings:
+            _keep_on_loopback(keys, setting, closing)
 
 
-def _amqp(keys: Keys) -> None:
+def _amqp(keys: Keys) -> ConfEntry | None:
+    """Returns the entry that closes the usual plain port, if one does."""
     plain, closing = _take_list(keys, "listeners.tcp")
     if host := keys.remaining.pop(NODE_IP_VARIABLE, None):
         for each in plain:
@@ -33,18 +38,17 @@ def _amqp(keys: Keys) -> None:
                 keys.notes.append(f"{each.entry.origin} keeps only its port: {host.name} sets the address")
         ports = [parse_address(each.value).port for each in plain] or [5672]
         plain = [_listener(f"{host.value}:{port}", host) for port in ports]
-    if closing and not plain:
-        _keep_on_loopback(keys, "amqp", 5672, closing)
     _put(keys, "amqp", plain)
-    protected, closing = _take_list(keys, "listeners.ssl")
+    protected, tls_closing = _take_list(keys, "listeners.ssl")
     certificate = keys.remaining.get("ssl_options.certfile")
-    if certificate and not certificate.source and not protected and not closing:
+    if certificate and not certificate.source and not protected and not tls_closing:
         protected = [_listener("5671", certificate)]  # the variable alone opens this port
     _put(keys, "amqps", protected)
+    return closing
 
 
-def _management(keys: Keys) -> None:
-    """The keys `management.listener.*` are the older form. They have TLS if one of them says so."""
+def _management(keys: Keys) -> ConfEntry | None:
+    """As `_amqp`. The keys `management.listener.*` are the older form. They have TLS if one of them says so."""
     plain = _take_port_and_ip(keys, "management.tcp", 15672)
     protected: list[Setting] = []
     if tls := keys.take_flag("management.listener.ssl"):
@@ -61,26 +65,22 @@ def _management(keys: Keys) -> None:
         plain = [_listener("15672", further[0].entry)]
     _put(keys, "http", plain + further)
     _put(keys, "https", protected + _take_list(keys, "management.listeners.ssl")[0])
-    if protected and "http" not in keys.settings:
-        # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
-        is_taken = any(each.value.endswith(":15672") for each in protected)
-        keys.put("http", f"127.0.0.1:{15673 if is_taken else 15672}", protected[0].entry)
+    return protected[0].entry if protected else None
 
 
-def _prometheus(keys: Keys) -> None:
+def _prometheus(keys: Keys) -> ConfEntry | None:
+    """As `_amqp`."""
     closing = keys.take_value("prometheus.tcp.listener", "none")
     plain = [] if closing else _take_single(keys, "prometheus.tcp", 15692, [])
     protected: list[Setting] = []
     if "prometheus.ssl.port" in keys.remaining:
         protected = _take_port_and_ip(keys, "prometheus.ssl", 15691)
+    if protected and not closing:
+        closing = protected[0].entry
     further, _ = _take_list(keys, "prometheus.listeners.tcp")
-    if further and not plain and not protected and not closing:
+    if further and not plain and not closing:
         plain = [_listener("15692", further[0].entry)]
     _put(keys, "metrics", plain + further)
-    if closing and not further:
-        _keep_on_loopback(keys, "metrics", 15692, closing)
-    elif protected and "metrics" not in keys.settings:
-        keys.put("metrics", "127.0.0.1:15692", protected[0].entry)
     protected += _take_list(keys, "prometheus.listeners.ssl")[0]
     if protected and (guard := keys.take_flag("prometheus.ssl.fail_if_no_peer_cert")):
         keys.notes.append(
@@ -89,6 +89,7 @@ def _prometheus(keys: Keys) -> None:
         )
     else:
         _put(keys, "metrics_tls", protected)
+    return closing
 
 
 def _plugin(keys: Keys, protocol: str) -> None:
@@ -197,6 +198,15 @@ def _put(keys: Keys, setting: str, listeners: list[Setting]) -> None:
         keys.put(setting, ",".join(each.value for each in listeners), entry)
 
 
-def _keep_on_loopback(keys: Keys, setting: str, port: int, closing: ConfEntry) -> None:
+def _keep_on_loopback(keys: Keys, setting: str, closing: ConfEntry) -> None:
+    """A node always has this plain port, for its tools and health checks. A listener with TLS may have its number."""
+    taken = {
+        address.port
+        for name in LISTENER_SETTINGS
+        if name in keys.settings
+        for address in parse_addresses(keys.settings[name].value)
+    }
+    port = next(port for port in count(_USUAL_PORTS[setting]) if port not in taken)
     keys.put(setting, f"127.0.0.1:{port}", closing)
-    keys.notes.append(f"{closing.origin}: port {port} stays open, but only on 127.0.0.1")
+    if closing.value == "none":
+        keys.notes.append(f"{closing.origin}: port {port} stays open, but only on 127.0.0.1")

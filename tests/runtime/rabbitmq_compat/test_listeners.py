@@ -104,3 +104,11 @@ def test_metrics_that_need_a_certificate_stay_closed(container: Container) -> No
 def test_wrong_listener_is_named_also_if_it_is_not_the_first(container: Container, address: str) -> None:
     with pytest.raises(ConfigError, match=r"rabbitmq\.conf: listeners\.tcp\.2: "):
         container.load(f"listeners.tcp.1 = 5672\nlisteners.tcp.2 = {address}")
+
+
+def test_plain_ports_on_loopback_give_way_to_listeners_with_tls(container: Container) -> None:
+    lines = (
+        "listeners.tcp = none\nlisteners.ssl.1 = 5672\nlisteners.ssl.2 = 5673\nprometheus.ssl.port = 15692"
+    )
+    config = container.load(FILES + lines)
+    assert (str(config.amqp), str(config.metrics)) == ("127.0.0.1:5674", "127.0.0.1:15693")
