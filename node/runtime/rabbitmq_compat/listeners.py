@@ -143,7 +143,7 @@ def _take_list(keys: Keys, key: str) -> tuple[list[Setting], ConfEntry | None]:
         for each in written:
             if each.key == variable.key and each.value != variable.value:
                 keys.notes.append(f"{each.origin} has no effect: {variable.origin} goes first")
-    unix = [each for each in entries if each.value.startswith("unix:") and "/" in each.value]
+    unix = [each for each in entries if each.value.startswith(("unix:", "local:")) and "/" in each.value]
     if unix and unix == entries:
         raise ConfigError(
             f"{unix[0].origin}: Warren has no Unix sockets: add a listener such as 127.0.0.1:PORT"

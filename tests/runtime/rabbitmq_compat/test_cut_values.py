@@ -47,6 +47,7 @@ HTTP = (
             "/b",
             "management.load_definitions has no effect",
         ),
+        ("listeners.tcp.1 = local:/run/s:0\nlisteners.tcp.2 = 1", "amqp", "0.0.0.0:1", "no Unix sockets"),
         ("log.console.level = none", "log_level", "error", "log.console.level counts as error"),
         ("listeners.tcp = none", "amqp", "127.0.0.1:5672", "listeners.tcp: port 5672 stays open"),
         ("prometheus.tcp.listener = none", "metrics", "127.0.0.1:15692", "listener: port 15692 stays open"),
