@@ -111,6 +111,15 @@ def test_shovels_and_federation(shell: Shell) -> None:
     assert shell.run("rabbitmqctl delete_shovel s").endswith("[69]\n")
 
 
+def test_node_with_a_cookie_stops_before_a_script_gives_up_joining(shell: Shell) -> None:
+    shell.variables["RABBITMQ_ERLANG_COOKIE"] = "crumbs"
+    output = shell.run(
+        "rabbitmq-server -detached; rabbitmqctl stop_app && rabbitmqctl join_cluster rabbit@first; warren-ready"
+    )
+    assert "a script cannot make it join a cluster: list the nodes in" in output
+    assert "nobody listens" in output
+
+
 def test_node_that_a_script_cannot_join_to_a_cluster_stays_stopped(shell: Shell) -> None:
     output = shell.run(
         "rabbitmq-server -detached; rabbitmqctl stop_app; rabbitmqctl join_cluster rabbit@first; echo $?;"

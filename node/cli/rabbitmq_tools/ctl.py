@@ -26,7 +26,7 @@ from node.cli.rabbitmq_tools.api import (
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
 from node.storage.pid_file import read_pid
-lazy from node.cli.rabbitmq_tools.join import join_cluster  # it loads asyncio
+lazy from node.cli.rabbitmq_tools.join import join_cluster, stop_app  # it loads asyncio
 
 SHORT_OPTIONS = {
     "-p": "vhost",
@@ -54,18 +54,21 @@ COMMON_OPTIONS = {*SHORT_OPTIONS.values(), "no_table_headers", "formatter", "erl
 WAIT_S_MAX = 60
 POLL_S = 0.1
 HASH_ALGORITHMS = ("sha256", "sha512", "md5")
-JOIN_COMMAND = Command(
-    "seed",
-    "Clustering node with {seed}",
-    lambda api, values: join_cluster(api, values["seed"], stop=_stop),
-    {"ram": "", "disc": ""},
-)
+JOIN_COMMANDS = {
+    "join_cluster": Command(
+        "seed",
+        "Clustering node with {seed}",
+        lambda api, values: join_cluster(api, values["seed"], stop=_stop),
+        {"ram": "", "disc": ""},
+    ),
+    "stop_app": Command("", "Stopping the node", lambda api, _: stop_app(api, stop=_stop)),
+}
 
 
 def run(arguments: list[str]) -> None:
     words, options = split_options(arguments, short=SHORT_OPTIONS, switches=SWITCHES)
     name, *words = words or ["help"]
-    command = JOIN_COMMAND if name == "join_cluster" else COMMANDS.get(name)
+    command = JOIN_COMMANDS.get(name) or COMMANDS.get(name)
     if name == "help":
         print(
             "\n".join(

@@ -8,9 +8,11 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from socket import gethostname
+from typing import NoReturn
 
+from cluster.roster import node_name_of
 from cluster.transport.resolver import is_ip_address
-from node.cli.rabbitmq_tools.api import Api, Failure, warn
+from node.cli.rabbitmq_tools.api import EXIT_USAGE, Api, Failure, warn
 from node.system.local_secret import addresses_file
 
 REMEDY = (
@@ -27,14 +29,31 @@ def join_cluster(api: Api, node: str, *, stop: Callable[[], None]) -> str:
         hosts += [member["name"], member["address"].rpartition(":")[0].strip("[]")]
     if _short_name(node.rpartition("@")[2]) in map(_short_name, hosts):
         return "The node is already a member of this cluster"
-    if len(members) > 1:
+    if _has_several_nodes(members):
         raise Failure(f"{node} is no member of this node's cluster, and Warren does not merge clusters")
-    reason = f"this is Warren, and a script cannot make it join {node}: {REMEDY}"
+    raise _stop_for_good(node, stop)
+
+
+def stop_app(api: Api, *, stop: Callable[[], None]) -> NoReturn:
+    """For a container with an Erlang cookie. A script such as `stop_app && join_cluster` would go no further."""
+    if _has_several_nodes(api.call("GET", "cluster")["members"]):
+        raise Failure("this is Warren, and it has no command 'stop_app': use rabbitmqctl stop", EXIT_USAGE)
+    raise _stop_for_good("a cluster", stop)
+
+
+def _stop_for_good(target: str, stop: Callable[[], None]) -> Failure:
+    """Returns the error with which the command ends."""
+    reason = f"this is Warren, and a script cannot make it join {target}: {REMEDY}"
     with suppress(OSError):
         _refusal_file().write_text(f"{reason}\n")
     warn(f"rabbitmqctl: {reason}")  # first, because the container may end with the node
     stop()
-    raise Failure("the node has stopped, so that it does not serve clients apart from the cluster")
+    return Failure("the node has stopped, so that it does not serve clients apart from the cluster")
+
+
+def _has_several_nodes(members: list[dict[str, str]]) -> bool:
+    """Each process of a node is a member."""
+    return len({node_name_of(member["name"]) for member in members}) > 1
 
 
 def _short_name(host: str) -> str:

@@ -174,7 +174,7 @@ def _notes_on_first_start(layout: Layout) -> list[str]:
     if count <= 1:
         return []
     note = (
-        f"a new cluster begins only when {count} nodes run and find each other by name, "
-        f"so none of them may wait until another one is healthy ({MANUAL})"
+        f"unless this node finds a running cluster, a new one begins only when {count} nodes run and find "
+        f"each other by name, so none of them may wait until another one is healthy ({MANUAL})"
     )
     return [note]
