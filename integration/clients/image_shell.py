@@ -11,6 +11,9 @@ import pytest
 from integration.harness import HOST, claim_ports
 
 DOCKER = Path(__file__).parents[2] / "deploy/docker"
+AS_GUEST = b"\x10\x1a\x00\x04MQTT\x04\xc2\x00\x00\x00\x00\x00\x05guest\x00\x05guest"
+ACCEPTED = b"\x20\x02\x00\x00"
+"""An MQTT client's CONNECT, and the CONNACK that lets it in."""
 
 
 class Shell:

@@ -8,8 +8,7 @@ from http.client import HTTPSConnection
 import pika
 import pytest
 
-from integration.clients.image_shell import Shell, shell
-from integration.clients.test_live_plugins import ACCEPTED, AS_GUEST
+from integration.clients.image_shell import ACCEPTED, AS_GUEST, Shell, shell
 from integration.harness import HOST
 
 __all__ = ["shell"]

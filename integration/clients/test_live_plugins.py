@@ -8,14 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from integration.clients.image_shell import Shell, shell
+from integration.clients.image_shell import ACCEPTED, AS_GUEST, Shell, shell
 from integration.harness import HOST, wait_for
 
 __all__ = ["shell"]
 
 ANONYMOUS = b"\x10\x0c\x00\x04MQTT\x04\x02\x00\x00\x00\x00"
-AS_GUEST = b"\x10\x1a\x00\x04MQTT\x04\xc2\x00\x00\x00\x00\x00\x05guest\x00\x05guest"
-ACCEPTED = b"\x20\x02\x00\x00"
 
 
 def listeners_on(port: int) -> int:

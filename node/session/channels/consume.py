@@ -153,10 +153,7 @@ def _start_consumer(
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:
-        channel.attaching_consumer = consumer  # the end of the channel detaches it
-        _recheck_read_access(channel.session, name, options.bound)
-        channel.attaching_consumer = None
-        revocation.watch(session)
+        _guard_read_access(channel, consumer, name, options)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
     _watch_start_offset(channel, consumer, reading)
 
@@ -221,6 +218,16 @@ def _register(
     consumer_created(session, channel.id, consumer, holder)
     if channel.is_silenced:  # without acks, messages that are written to nobody would be lost
         consumer.suspend()
+
+
+def _guard_read_access(
+    channel: ClientChannel, consumer: ClientConsumer, name: str, options: ConsumerOptions
+) -> None:
+    """Check the permission of a consumer that has just been attached, and watch it from now on."""
+    channel.attaching_consumer = consumer  # the end of the channel detaches it
+    _recheck_read_access(channel.session, name, options.bound)
+    channel.attaching_consumer = None
+    revocation.watch(channel.session)
 
 
 def _recheck_read_access(session: ClientSession, name: str, bound: BindingRecord | None = None) -> None:
