@@ -55,8 +55,19 @@ def copy_program(image: str, tree: Path) -> None:
     try:
         for old, new in MOVES.items():
             output("docker", "cp", f"{container}:{old}", f"{tree}{new}")
+        copy_terminals(container, tree / HOME / "python/share/terminfo")
     finally:
         output("docker", "rm", "--volumes", container)
+
+
+def copy_terminals(container: str, terminfo: Path) -> None:
+    """`warren top` needs them. The image links to those of its system, which Debian 13 keeps in another folder."""
+    links = {link: link.readlink() for link in terminfo.iterdir()}
+    (folder,) = {target.parent for target in links.values()}
+    output("docker", "cp", f"{container}:{folder}/.", terminfo)
+    for link, target in links.items():
+        link.unlink()
+        link.symlink_to(target.name)
 
 
 def trim(home: Path) -> None:

@@ -22,6 +22,8 @@ FROM {os.environ.get("TEST_SERVER_BASE", "debian:bookworm-slim")}
 LABEL warren.stage=server
 RUN apt-get update && apt-get install -y --no-install-recommends systemd systemd-sysv ca-certificates curl \\
     && rm -rf /var/lib/apt/lists/* /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/*
+# Flushing each of the package's files would take most of a test's time.
+RUN echo force-unsafe-io > /etc/dpkg/dpkg.cfg.d/tests
 ENV container=docker
 """
 # Only the machine's root cgroup lacks the file cgroup.type.
