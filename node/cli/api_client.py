@@ -262,8 +262,9 @@ class ApiClient:
         if response.status == 401 and b'"fields"' not in response.body:  # else no user may do it
             raise RequestError(f"the user {target.user!r} may not do this: {reason}")
         if response.status in (404, 405, 501) and reason is None:
+            doubt = f"; check that it is served under {target.prefix}" if target.prefix else ""
             raise RequestError(
-                f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}"
+                f"the node at {target.where} cannot do this: it has no {method} /api/{path[0]}{doubt}"
             )
         if response.status == 409 and reason:
             raise Conflict(reason, json.loads(response.body))

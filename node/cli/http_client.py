@@ -40,7 +40,7 @@ class Target(NamedTuple):
     """The HTTP port of a node, and the credentials."""
 
     where: str
-    """`http://host:port`, without the user."""
+    """`http://host:port`, and the prefix under which a proxy serves the node. It has no user and no final slash."""
     user: str | None
     password: str
     tls: ssl.SSLContext | None = None
@@ -48,7 +48,9 @@ class Target(NamedTuple):
 
     @classmethod
     def parse(cls, url: str, option: str) -> Target:
-        """Read `http://[user:password@]host:port`; a bare `host:port` is taken as HTTP.
+        """Read `http://[user:password@]host:port[/prefix]`; a bare `host:port` is taken as HTTP.
+
+        The address of a view of the page will do, and so will that of the API.
 
         Raises ConfigError, which names `option` as the source of the URL.
         """
@@ -64,8 +66,22 @@ class Target(NamedTuple):
                 raise ConfigError(f"{option}: expected http://user:password@host:port; {escapes}") from None
             raise ConfigError(f"{option}: {url!r} is not http://host:port") from None
         user = None if parts.username is None else urllib.parse.unquote(parts.username)
-        where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+        where = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{_prefix_in(parts.path)}"
         return cls(where, user, urllib.parse.unquote(parts.password or ""))
+
+    @property
+    def prefix(self) -> str:
+        return urllib.parse.urlsplit(self.where).path
+
+    @property
+    def url(self) -> str:
+        """What `parse` reads as `where`, also if the prefix itself ends with /api."""
+        return f"{self.where}/api" if self.prefix.endswith("/api") else self.where
+
+
+def _prefix_in(path: str) -> str:
+    prefix = path.removesuffix("/index.html").rstrip("/").removesuffix("/api").rstrip("/")
+    return urllib.parse.quote(prefix, safe="/%:!$&'()*+,;=", errors="surrogateescape")
 
 
 class Request(NamedTuple):
@@ -110,7 +126,7 @@ def open_request(target: Target, request: Request, *, timeout_s: float) -> Itera
         headers["Authorization"] = f"Basic {b64encode(login).decode()}"
     try:
         with contextlib.closing(_connection_to(target, timeout_s)) as connection:
-            connection.request(request.method, request.path, request.body, headers)
+            connection.request(request.method, target.prefix + request.path, request.body, headers)
             with connection.getresponse() as response:
                 if 300 <= response.status < 400 and (location := response.headers.get("Location")):
                     raise _redirect_error(target, request, location)
@@ -122,16 +138,18 @@ def open_request(target: Target, request: Request, *, timeout_s: float) -> Itera
 
 def _connection_to(target: Target, timeout_s: float) -> http.client.HTTPConnection:
     """It is direct: a proxy of the environment would get the requests for 127.0.0.1."""
-    scheme, _, address = urllib.parse.unquote(target.where).partition("://")
-    if scheme == "http":
+    parts = urllib.parse.urlsplit(target.where)
+    address = urllib.parse.unquote(parts.netloc)
+    if parts.scheme == "http":
         return http.client.HTTPConnection(address, timeout=timeout_s)
     return http.client.HTTPSConnection(address, timeout=timeout_s, context=target.tls or verifying_context())
 
 
 def _redirect_error(target: Target, request: Request, location: str) -> RequestError:
-    """The line leaves out a login and a query, which may hold a token."""
+    """The line leaves out a login and a query, which may hold a token, and what the command has added to its URL."""
     new = urllib.parse.urlsplit(urllib.parse.urljoin(f"{target.where}{request.path}", location))
-    shown = f"{new.scheme}://{new.netloc.rpartition('@')[2]}{new.path}"
+    path = new.path.removesuffix(request.path.partition("?")[0])
+    shown = f"{new.scheme}://{new.netloc.rpartition('@')[2]}{path}"
     return RequestError(
         f"{target.where} redirects to {shown!r}, and no redirect is followed: "
         "if you trust that address, give it as the URL"

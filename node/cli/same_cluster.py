@@ -26,10 +26,11 @@ class SameCluster(NamedTuple):
             return cls(f"--context {url.name}")
         if not url:
             return cls()
-        where, user, password, _ = Target.parse(url, "--url")
-        if user is not None and (user, password) != ("guest", "guest"):
-            where = where.replace("://", f"://{quote(user, safe='')}:{PASSWORD_PLACEHOLDER}@", 1)
-        return cls(f"--url {shlex.quote(where)}")
+        target = Target.parse(url, "--url")
+        shown = target.url
+        if target.user is not None and (target.user, target.password) != ("guest", "guest"):
+            shown = shown.replace("://", f"://{quote(target.user, safe='')}:{PASSWORD_PLACEHOLDER}@", 1)
+        return cls(f"--url {shlex.quote(shown)}")
 
     def command(self, line: str) -> str:
         """For one command, or several that && joins. Behind `--`, an option would be taken for a name."""

@@ -262,7 +262,7 @@ def test_tls_files_serve_their_context_only(run: Run, tmp_path: Path) -> None:
             site.redirects_to = other.url
             code, _, said = run("users")
         assert (code, other.requests) == (1, [])
-        assert f"redirects to '{other.url}/" in said
+        assert f"redirects to '{other.url}', " in said
 
 
 @pytest.mark.parametrize(

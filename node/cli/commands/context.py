@@ -130,7 +130,7 @@ def _context_of(options: argparse.Namespace) -> Context:
         raise ConfigError("--key-file needs --certificate-file")
     if files.keys() - {"password_file"} and not given.where.startswith("https://"):
         raise ConfigError("--url must begin with https://, or the files for TLS have no effect")
-    return Context(options.name, given.where, user, given.password, **files)
+    return Context(options.name, given.url, user, given.password, **files)
 
 
 def _use(options: argparse.Namespace) -> int:

@@ -91,7 +91,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
     remote_api, given_uri = _remote_api(options.remote), _parse_amqp_uri(options.from_amqp)
-    remote_nodes = [_api_address(url, "--from-node") for url in options.from_node]
+    remote_nodes = [Target.parse(url, "--from-node").where for url in options.from_node]
     fallbacks = [Target.parse(url, "--fallback-url") for url in options.fallback_url]
     if api.has_context_login and not all(each.user for each in fallbacks):
         raise ConfigError("--fallback-url: give it a login, since that of a context goes to no other URL")
@@ -144,14 +144,8 @@ def _remote_api(url: str) -> ApiClient:
             f"--from: give the password of {target.user!r} in {PASSWORD_VARIABLE}, or in the URL"
         )
     api = ApiClient(url, login_options=f"--from or {PASSWORD_VARIABLE}")
-    api.target = Target(_api_address(url, "--from"), target.user or "guest", password)
+    api.target = Target(target.where, target.user or "guest", password)
     return api
-
-
-def _api_address(url: str, option: str) -> str:
-    """RabbitMQ's API may be below a path prefix. The address of its page has a fragment."""
-    where = Target.parse(url, option).where
-    return where + urlsplit(url if "://" in url else f"//{url}").path.rstrip("/").removesuffix("/api")
 
 
 def _parse_amqp_uri(text: str | None) -> Uri | None:

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from node.cli.api_client import fill_path
 from node.cli.http_client import Target
@@ -21,6 +22,8 @@ SHORT_OPTIONS = {
     "-f": "format", "-c": "config", "-N": "node", "-S": "sort", "-R": "sort_reverse", "-s": "ssl",
 }  # fmt: skip
 SWITCHES = {"quiet", "sort_reverse", "ssl", "non_interactive"}
+OWN_OPTIONS = {*SHORT_OPTIONS.values(), *SWITCHES, "path_prefix"}
+"""Any other option is a field of the command."""
 JSON_FIELDS = ("arguments", "definition", "priority", "value", "properties")
 LEADING_COLUMNS = ("vhost", "name", "type", "source", "destination", "destination_type", "routing_key")
 
@@ -76,9 +79,7 @@ def run(arguments: list[str]) -> None:
     words, options = split_options(_rename_user_options(arguments), short=SHORT_OPTIONS, switches=SWITCHES)
     if words[1:2] and words[1] in (*PAST_TENSES, "list"):  # queues declare
         words[:2] = words[1], words[0]
-    fields = {
-        key: options.pop(key) for key in list(options) if key not in {*SHORT_OPTIONS.values(), *SWITCHES}
-    }
+    fields = {key: options.pop(key) for key in list(options) if key not in OWN_OPTIONS}
     fields = {key.removeprefix("field_"): value for key, value in fields.items()}
     options = _config_file_options(options) | options
     try:
@@ -121,9 +122,13 @@ def _target(options: dict[str, str]) -> Target:
     target = local = local_target()
     host, port = options.get("host", "localhost"), options.get("port", "")
     scheme = "https" if options.get("ssl", "").lower() == "true" else "http"
-    is_local = host in ("localhost", "127.0.0.1") and port in ("", local.where.rpartition(":")[2])
-    if "base_uri" in options or not is_local or scheme == "https":
+    is_local = host in ("localhost", "127.0.0.1") and port in ("", str(urlsplit(local.where).port))
+    # Version 1 names what stands before /api. Version 2 includes it, and has /api as its default.
+    prefix = options.get("path_prefix", "").strip("/")
+    if "base_uri" in options or not is_local or scheme == "https" or prefix not in ("", "api"):
         target = Target.parse(options.get("base_uri", f"{scheme}://{host}:{port or 15672}"), "--base-uri")
+        if not target.prefix:
+            target = target._replace(where=Target.parse(f"{target.where}/{prefix}", "--path-prefix").where)
     if target is local and not options.keys() & {"username", "password"}:
         api = Api(local)
         if local.user != USER or api.find("users", "guest") is None or not api.accepts("guest", "guest"):
