@@ -76,18 +76,40 @@ def test_protected_user_is_changed_only_by_the_tools_of_the_operator(shell: Shel
     )
 
 
+def test_warren_reaches_its_node_whatever_becomes_of_the_first_user(shell: Shell) -> None:
+    """It acts as that user while it can, so that a new virtual host is open to the container's clients."""
+    del shell.variables["WARREN_URL"]
+    shell.variables["WARREN_TRUST_LOOPBACK"] = "false"
+    script = """set -e; rabbitmq-server -detached
+        warren status >/dev/null
+        warren users add anna --tag administrator --tag protected --password first >/dev/null
+        warren users change anna --password second --force
+        warren users change guest --password another
+        warren vhosts add shop >/dev/null; rabbitmqctl -s list_permissions -p shop
+        warren queues declare jobs --vhost shop >/dev/null
+        warren users delete guest --yes
+        warren status >/dev/null
+        warren publish jobs one --vhost shop >/dev/null; rabbitmqctl -s list_queues -p shop name messages
+        warren audit --json >audit.json"""
+    assert shell.run(script).splitlines() == [
+        "user anna changed", "user guest changed", "guest\t.*\t.*\t.*", "user guest deleted", "jobs\t1",
+    ]  # fmt: skip
+    assert USER in (shell.home / "audit.json").read_text()
+    assert shell.run("warren users --url $WARREN_HTTP").endswith("[1]\n")  # a URL gets no secret
+
+
 def test_secret_counts_only_here_only_now_and_only_while_it_is_private(tmp_path: Path) -> None:
     login = LocalLogin(tmp_path, "0.0.0.0")
-    assert login.identify(USER, "", HOST) is None
+    assert login.identify("", HOST) is None
     renew_secret(tmp_path)
     secret = (tmp_path / FILE).read_text()
-    assert login.identify(USER, secret, HOST) is not None
-    for wrong in ((USER, secret, "192.0.2.1"), (USER, "ä", HOST), (USER, "", HOST), ("guest", secret, HOST)):
+    assert login.identify(secret, HOST) is not None
+    for wrong in ((secret, "192.0.2.1"), ("ä" * len(secret), HOST), ("", HOST), ("0" * len(secret), HOST)):
         assert login.identify(*wrong) is None
     (tmp_path / FILE).chmod(0o640)
-    assert login.identify(USER, secret, HOST) is None
+    assert login.identify(secret, HOST) is None
     renew_secret(tmp_path)
-    assert login.identify(USER, secret, HOST) is None
+    assert login.identify(secret, HOST) is None
 
 
 def test_shovels_and_federation(shell: Shell) -> None:

@@ -71,6 +71,10 @@ class Authenticator:
         if self._token_verifier is not None:
             self._token_verifier.close()
 
+    def is_stored_administrator(self, name: str) -> bool:
+        user = self._metadata().accounts.user(name)
+        return user is not None and "administrator" in user.tags
+
     async def identify(
         self, user: str, password: str, address: str, *, must_be_token: bool = False
     ) -> Answer:

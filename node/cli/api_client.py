@@ -28,6 +28,7 @@ from node.cli.same_cluster import SameCluster
 from node.cli.waiting import send_and_wait
 from node.config.textfile import TextError, read_secret_file
 from node.fatal_errors import ConfigError
+from node.system.local_secret import USER, local_node, read_secret
 
 DEFAULT_URL = "http://127.0.0.1:15672"
 TIMEOUT_S = 60.0
@@ -67,9 +68,13 @@ _LACKING: Mapping[tuple[str, ...], str] = {("dump",): "cannot dump", ("loads",):
 _EXCEPTION_BY_STATUS = {404: NotFound, 502: Unavailable, 503: Unavailable, 504: Unavailable}
 
 
+def _default_user() -> str:
+    return os.environ.get("WARREN_DEFAULT_USER", os.environ.get("RABBITMQ_DEFAULT_USER") or "guest")
+
+
 def _default_login() -> tuple[str, str]:
     """Name and password of the default user, if the settings of the node are variables here, as in its container."""
-    user = os.environ.get("WARREN_DEFAULT_USER", os.environ.get("RABBITMQ_DEFAULT_USER") or "guest")
+    user = _default_user()
     for variable in ("WARREN_DEFAULT_PASSWORD", "RABBITMQ_DEFAULT_PASS"):
         if file := os.environ.get(f"{variable}_FILE"):
             try:
@@ -83,6 +88,14 @@ def _default_login() -> tuple[str, str]:
         if variable in os.environ and (os.environ[variable] or variable.startswith("WARREN_")):
             return user, os.environ[variable]
     return user, "guest"
+
+
+def target_with_secret(user: str) -> Target | None:
+    """The node of this container; see `LocalLogin`. None: there is none, or its secret is closed to this process."""
+    node = local_node()
+    if node is None or (secret := read_secret(node.data, node.owner)) is None:
+        return None
+    return Target(node.where, user, secret)
 
 
 def locate(url: str | Context | None) -> Target | None:
@@ -125,7 +138,9 @@ class ApiClient:
         With `is_patient`, a request outlasts `timeout_s` while the node lives; see waiting.py.
         """
         given = locate(url)
-        target = given or Target.parse(DEFAULT_URL, URL_VARIABLE)
+        own = None if given else target_with_secret(_default_user())
+        self.has_local_secret = own is not None
+        target = given or own or Target.parse(DEFAULT_URL, URL_VARIABLE)
         self.context = url if isinstance(url, Context) else None
         self.same_cluster = SameCluster.of(url)
         if target.user is None:
@@ -141,6 +156,13 @@ class ApiClient:
     def has_context_login(self) -> bool:
         """Such a password goes to the URL of its context only."""
         return self.context is not None and bool(self.context.user)
+
+    def target_for_other_nodes(self) -> Target:
+        """With a login that the whole cluster knows, as the secret of a container's node is not."""
+        if not self.has_local_secret:
+            return self.target
+        user, password = _default_login()
+        return self.target._replace(user=user, password=password)
 
     def get(self, *path: str, **query: str) -> Any:
         return self._parse(self._request("GET", path, query=query), "GET", path)
@@ -235,7 +257,10 @@ class ApiClient:
             )
         else:
             request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
-        response = send(self.target, request, timeout_s=self.timeout_s)
+        target = self.target
+        if self.has_local_secret and query and "force" in query:
+            target = target._replace(user=USER)  # only the node's operator may force a protected user
+        response = send(target, request, timeout_s=self.timeout_s)
         if response.status >= 300:
             self._raise_error(response, method, path)
         return response

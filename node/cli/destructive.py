@@ -59,7 +59,7 @@ def confirm_loss_of_rights(api: ApiClient, user: str, method: str, body: object 
     outcome = {}
     with contextlib.suppress(NotFound):  # there is no such user, or the node has no dry run for users
         outcome = api.preview(method, "users", user, body=body)
-    if not confirm_lockout(api, outcome) and user == api.target.user:
+    if not confirm_lockout(api, outcome) and user == api.target.user and not api.has_local_secret:
         _confirm(api, f"You are logged in as {user!r}, and only another administrator can undo this.")
 
 

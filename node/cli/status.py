@@ -5,7 +5,7 @@ import sys
 from collections.abc import Mapping
 from typing import cast
 
-from node.cli.api_client import DEFAULT_URL, URL_VARIABLE, locate
+from node.cli.api_client import URL_VARIABLE, ApiClient, locate
 from node.cli.arguments import Commands, add_cluster_options
 from node.cli.contexts import Context
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
@@ -36,7 +36,7 @@ def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> in
     given, is_summary = locate(url), sys.stdout.isatty() and not (as_json or has_all)
     path = "/status?peer_alarms=true" if is_summary else "/status"
     try:
-        status = fetch(given or DEFAULT_URL, path, timeout_s=TIMEOUT_S, is_patient=True)
+        status = fetch(given or ApiClient(None).target, path, timeout_s=TIMEOUT_S, is_patient=True)
     except Unavailable as error:
         if given:
             raise

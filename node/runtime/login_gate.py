@@ -49,7 +49,7 @@ class LoginGate:
         """For HTTP."""
         if not self.has_synced_users:
             return CATCHING_UP
-        if self._local and (identity := self._local.identify(user, password, address)):
+        if identity := self._identify_by_secret(user, password, address):
             return identity
         answer = await identify_for_http(self._config, self._authenticator, Login(user, password, address))
         return self._admit(answer, address)
@@ -62,7 +62,7 @@ class LoginGate:
     ) -> None:
         """For the client protocols, whose ports open only after `wait_for_users`."""
         address = request.address  # the callback must not keep the password
-        if self._local and (identity := self._local.identify(request.user, request.password, address)):
+        if identity := self._identify_by_secret(request.user, request.password, address):
             result(request.conn, identity)  # the HTTP API declares and publishes as a client
             return
         self._authenticator.answer(
@@ -73,6 +73,13 @@ class LoginGate:
         steps = self._config.auth_backends
         is_checked = not steps or any(step.authn == "internal" for step in steps)
         return is_checked and isinstance(self._admit(Identity("guest"), address), Identity)
+
+    def _identify_by_secret(self, user: str, password: str, address: str) -> Identity | None:
+        """No rule for passwords or addresses applies: who can read the secret can read the store."""
+        operator = self._local.identify(password, address) if self._local else None
+        if operator is None or user == operator.user or not self._config.stored_user_login:
+            return operator
+        return Identity(user) if self._authenticator.is_stored_administrator(user) else operator
 
     def _admit(self, answer: Identity | str, address: str) -> Identity | str:
         return admit(self._config, answer, address, is_alone=self._host.roster.is_one_node)

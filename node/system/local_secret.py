@@ -1,4 +1,4 @@
-"""The secret by which the tools in a node's container log in, as RabbitMQ's do by the Erlang cookie.
+"""The secret by which the commands in a node's container log in, as RabbitMQ's do by the Erlang cookie.
 
 It lies in the data directory, is new at each start, and only the node's user and root can read it. They can read the
 store as well, so it gives nobody more than they have.
@@ -6,9 +6,9 @@ store as well, so it gives nobody more than they have.
 
 import contextlib
 import os
-import secrets
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
+lazy import secrets  # the commands only read
 
 USER: Final = "warren-cli"
 FILE: Final = "warren.local-secret"
@@ -18,6 +18,23 @@ SIZE_BYTES: Final = 32
 def addresses_file(root: Path = Path("/")) -> Path:
     """Where a node in the image names its addresses and, in a second line, its data directory."""
     return Path(os.environ.get("ADDRESSES_FILE") or root / "dev/shm/warren-addresses")
+
+
+class LocalNode(NamedTuple):
+    where: str
+    data: Path
+    owner: int
+
+
+def local_node() -> LocalNode | None:
+    """The node that has last started in this container."""
+    try:
+        addresses, data = addresses_file().read_text().splitlines()
+        host, _, port = addresses.split()[0].rpartition(":")
+        host = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}.get(host, host)  # noqa: S104
+        return LocalNode(f"http://{host}:{port}", Path(data), addresses_file().stat().st_uid)
+    except OSError, ValueError, IndexError:
+        return None
 
 
 def tool_socket(process: int | str) -> Path:

@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import io
 import json
+import os
 import ssl
 import threading
 from base64 import b64decode
@@ -195,7 +196,7 @@ def test_script_with_the_login_of_the_node_stays_on_this_machine(
 @pytest.mark.usefixtures("prod")
 def test_rabbitmqctl_and_a_node_ignore_contexts(local: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("WARREN_CONTEXT", "prod")
-    monkeypatch.setattr("node.cli.rabbitmq_tools.api.local_node", lambda: None)
+    monkeypatch.setenv("ADDRESSES_FILE", os.devnull)
     assert local_target()[:3] == (local.url, "guest", "guest")
     assert load(None, {}).name == "n1"
 

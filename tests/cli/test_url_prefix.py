@@ -40,7 +40,9 @@ def test_path_of_a_url_is_a_prefix(path: str, prefix: str) -> None:
     assert Target.parse(target.url, "--url").where == target.where
 
 
-def test_option_variable_and_context_keep_the_prefix(run: Run, site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_option_variable_and_context_keep_the_prefix(
+    run: Run, site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
     url = f"{site.url}/warren/"
     run("context", "add", "shop", "--url", url)
     run("users", "--context", "shop")

@@ -110,6 +110,8 @@ def _amqp_targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarg
             "the clients would send the password of the context without TLS, or to another host: "
             "give a login for that with --url"
         )
+    if any(each != host for each, _ in addresses):
+        target = api.target_for_other_nodes()
     return [LoadTarget(*address, target.user or "", target.password, vhost) for address in addresses]
 
 

@@ -97,7 +97,9 @@ def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
         raise ConfigError("--fallback-url: give it a login, since that of a context goes to no other URL")
     nodes = [
         *[
-            each._replace(tls=api.target.tls) if each.user else api.target._replace(where=each.where)
+            each._replace(tls=api.target.tls)
+            if each.user
+            else api.target_for_other_nodes()._replace(where=each.where)
             for each in fallbacks
         ],
         api.target,

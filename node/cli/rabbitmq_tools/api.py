@@ -6,14 +6,14 @@ import sys
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path
+from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path, target_with_secret
 from node.cli.http_client import Request, Target, send_request
 from node.cli.output import print_warnings, printable
 from node.cli.split_definitions import split_definitions
 from node.management.definitions.files import parse_definitions
 from node.storage import fsync
 from node.system.file_modes import make_output_private
-from node.system.local_secret import USER, addresses_file, read_secret
+from node.system.local_secret import USER, local_node
 
 EXIT_USAGE, EXIT_BAD_DATA, EXIT_NO_USER, EXIT_UNAVAILABLE, EXIT_FAILED = 64, 65, 67, 69, 70
 """The exit codes of rabbitmqctl."""
@@ -35,29 +35,11 @@ class Refused(Failure):
         self.status, self.path = status, path
 
 
-class LocalNode(NamedTuple):
-    where: str
-    data: Path
-    owner: int
-
-
-def local_node() -> LocalNode | None:
-    """The node that has last started in this container."""
-    try:
-        addresses, data = addresses_file().read_text().splitlines()
-        host, _, port = addresses.split()[0].rpartition(":")
-        host = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}.get(host, host)  # noqa: S104
-        return LocalNode(f"http://{host}:{port}", Path(data), addresses_file().stat().st_uid)
-    except OSError, ValueError, IndexError:
-        return None
-
-
 def local_target() -> Target:
     """The local node with its secret. For whoever may not read that, what `warren` would use."""
-    node = local_node()
-    if node is not None and (secret := read_secret(node.data, node.owner)):
-        return Target(node.where, USER, secret)
-    target = ApiClient(None).target
+    if (own := target_with_secret(USER)) is not None:
+        return own
+    node, target = local_node(), ApiClient(None).target
     return target if node is None or os.environ.get(URL_VARIABLE) else target._replace(where=node.where)
 
 

@@ -19,13 +19,13 @@ from node.cli.rabbitmq_tools.api import (
     Api,
     Failure,
     Refused,
-    local_node,
     local_target,
     split_options,
 )
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
 from node.storage.pid_file import read_pid
+from node.system.local_secret import local_node
 lazy from node.cli.rabbitmq_tools.join import join_cluster, stop_app  # it loads asyncio
 
 SHORT_OPTIONS = {

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from node.cli.rabbitmq_tools.api import EXIT_UNAVAILABLE, EXIT_USAGE, Failure, local_node, split_options, warn
+from node.cli.rabbitmq_tools.api import EXIT_UNAVAILABLE, EXIT_USAGE, Failure, split_options, warn
 from node.cli.rabbitmq_tools.processes import ask_processes
 from node.config.rabbitmq_plugins import (
     PLUGINS_BUILT_IN,
@@ -14,7 +14,7 @@ from node.config.rabbitmq_plugins import (
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
 from node.storage import fsync
-from node.system.local_secret import addresses_file
+from node.system.local_secret import addresses_file, local_node
 
 SHORT_OPTIONS = {
     "-q": "quiet",

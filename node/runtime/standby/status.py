@@ -114,7 +114,7 @@ class StandbyStatus(BootstrapStatus):
         """The user with its tags, or the reason for the refusal."""
         if (holder := self.holder) is None:
             return TryLater("this node is starting, or joins its cluster")
-        local = self._local_login and self._local_login.identify(user, password, address)
+        local = self._local_login and self._local_login.identify(password, address)
         if local is not None and local.grant is not None:
             return Caller(local.user, local.grant.tags)
         question = {"about": "login", "user": user, "password": password, "address": address}
