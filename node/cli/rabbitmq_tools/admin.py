@@ -123,11 +123,10 @@ def _target(options: dict[str, str]) -> Target:
     host, port = options.get("host", "localhost"), options.get("port", "")
     scheme = "https" if options.get("ssl", "").lower() == "true" else "http"
     is_local = host in ("localhost", "127.0.0.1") and port in ("", str(urlsplit(local.where).port))
-    # Version 1 names what stands before /api. Version 2 includes it, and has /api as its default.
-    prefix = options.get("path_prefix", "").strip("/")
-    if "base_uri" in options or not is_local or scheme == "https" or prefix not in ("", "api"):
+    if "base_uri" in options or not is_local or scheme == "https":
         target = Target.parse(options.get("base_uri", f"{scheme}://{host}:{port or 15672}"), "--base-uri")
-        if not target.prefix:
+        # Version 1 names what stands before /api, and version 2 includes it. The local node has no prefix.
+        if not target.prefix and (prefix := options.get("path_prefix", "").strip("/")):
             target = target._replace(where=Target.parse(f"{target.where}/{prefix}", "--path-prefix").where)
     if target is local and not options.keys() & {"username", "password"}:
         api = Api(local)
