@@ -139,7 +139,7 @@ class ApiClient:
         """
         given = locate(url)
         own = None if given else target_with_secret(_default_user())
-        self.has_local_secret = own is not None
+        self._own_target = own
         target = given or own or Target.parse(DEFAULT_URL, URL_VARIABLE)
         self.context = url if isinstance(url, Context) else None
         self.same_cluster = SameCluster.of(url)
@@ -156,6 +156,10 @@ class ApiClient:
     def has_context_login(self) -> bool:
         """Such a password goes to the URL of its context only."""
         return self.context is not None and bool(self.context.user)
+
+    @property
+    def has_local_secret(self) -> bool:
+        return self.target == self._own_target
 
     def target_for_other_nodes(self) -> Target:
         """With a login that the whole cluster knows, as the secret of a container's node is not."""
@@ -257,6 +261,7 @@ class ApiClient:
             )
         else:
             request = Request.with_json(method, encode_path(path, query), body, **(headers or {}))
+        self._follow_secret()
         target = self.target
         if self.has_local_secret and query and "force" in query:
             target = target._replace(user=USER)  # only the node's operator may force a protected user
@@ -264,6 +269,11 @@ class ApiClient:
         if response.status >= 300:
             self._raise_error(response, method, path)
         return response
+
+    def _follow_secret(self) -> None:
+        """A node that restarts while a command waits, as after a promotion, has a new secret."""
+        if self.has_local_secret and (own := target_with_secret(_default_user())):
+            self.target = self._own_target = own
 
     def _print_warnings(self, response: Response) -> Response:
         print_warnings(map(self.same_cluster.sentence, response.warnings))
