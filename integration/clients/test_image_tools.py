@@ -82,7 +82,7 @@ def test_warren_reaches_its_node_whatever_becomes_of_the_first_user(shell: Shell
     shell.variables["WARREN_TRUST_LOOPBACK"] = "false"
     script = """set -e; rabbitmq-server -detached
         warren status >/dev/null
-        warren users add anna --tag administrator --tag protected --password first >/dev/null
+        warren users add anna --tag administrator --tag protected --password first &>/dev/null
         warren users change anna --password second --force
         warren users change guest --password another
         warren vhosts add shop >/dev/null; rabbitmqctl -s list_permissions -p shop

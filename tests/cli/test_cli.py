@@ -66,7 +66,9 @@ def test_status_says_how_to_ask_another_node(
     monkeypatch.delenv("WARREN_URL", raising=False)
     with socket.socket() as unserved:
         unserved.bind(("127.0.0.1", 0))
-        monkeypatch.setattr("node.cli.api_client.DEFAULT_URL", f"http://127.0.0.1:{unserved.getsockname()[1]}")
+        monkeypatch.setattr(
+            "node.cli.api_client.DEFAULT_URL", f"http://127.0.0.1:{unserved.getsockname()[1]}"
+        )
         code, error = run(capsys, "status")
     assert (code, error.partition("; ")[2]) == (1, "to ask another node, give --url or set WARREN_URL")
 
