@@ -73,4 +73,5 @@ class Capability:
     WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
     ALL_REFUSALS = Behaviour.RELEASE_1_3  # the reply to a single message names each queue that is full
     MIGRATION_RELAYS = Behaviour.RELEASE_1_3  # a shovel can hand its messages to subscribers alone
+    LONG_LISTS = Behaviour.RELEASE_1_3  # each node can compile a pattern that lists many words
     QUEUE_HOLDS = Behaviour.RELEASE_1_3  # a node tells the others which queues hold up their publishers

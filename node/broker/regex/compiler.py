@@ -5,11 +5,12 @@ The stages: syntax tree (`parser.py`), NFA (`nfa.py`), subset construction (`dfa
 """
 
 from bisect import bisect_left
+from contextlib import suppress
 from functools import lru_cache
 
 from node.broker.regex.automaton import CACHED_PATTERNS_MAX, Automaton
 from node.broker.regex.charsets import CODE_POINT_MAX, Charset
-from node.broker.regex.dfa_states import DfaBuilder
+from node.broker.regex.dfa_states import LIST_WORK_MAX, WORK_MAX, DfaBuilder
 from node.broker.regex.nfa import Nfa
 from node.broker.regex.parser import parse
 from node.broker.regex.syntax_tree import TOO_COMPLEX_MESSAGE, PatternError
@@ -28,14 +29,33 @@ def compile_pattern(pattern: str, *, is_caseless: bool = False) -> bytes:
     if len(pattern) > PATTERN_SIZE_MAX:
         raise PreconditionFailed(f"pattern longer than {PATTERN_SIZE_MAX} characters")
     try:
-        return _build_dfa(Nfa(parse(pattern, is_caseless=is_caseless))).encode()
+        tree = parse(pattern, is_caseless=is_caseless)
+        if "|" in pattern:
+            with suppress(PatternError):  # a stored pattern must compile, whatever sharing does to its cost
+                return _build_dfa(Nfa(tree, shares_tails=True), LIST_WORK_MAX).encode()
+        return _build_dfa(Nfa(tree), WORK_MAX).encode()
     except PatternError as error:
         raise PreconditionFailed(f"invalid pattern '{pattern}': {error}") from None
 
 
-def _build_dfa(nfa: Nfa) -> Automaton:
+@lru_cache(CACHED_PATTERNS_MAX)
+def is_long_list(pattern: str) -> bool:
+    """Whether it compiles only with shared tails, which release 1.2 does not have."""
+    if "|" not in pattern:
+        return False
+    with suppress(PatternError):
+        _build_dfa(Nfa(parse(pattern)), WORK_MAX)
+        return False
+    try:
+        compile_pattern(pattern)
+    except PreconditionFailed:
+        return False
+    return True
+
+
+def _build_dfa(nfa: Nfa, work_max: int) -> Automaton:
     firsts, classes = _character_classes(nfa.charsets)
-    builder = DfaBuilder(nfa)
+    builder = DfaBuilder(nfa, work_max)
     pending = [builder.first()]
     numbers = {pending[0]: 0}
     rows: list[list[int]] = []

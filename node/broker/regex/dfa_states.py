@@ -21,6 +21,8 @@ from node.broker.regex.trampoline import Call, run
 
 WORK_MAX: Final = 100_000
 """Bounds the time of one compilation: steps that are not memoized."""
+LIST_WORK_MAX: Final = 250_000
+"""The same for a pattern with alternatives. It is enough for a list of words that fills the longest pattern."""
 
 LookbehindConditions = tuple[Formula, ...]
 """For each lookbehind, under which condition it holds at a position. It can depend on what follows."""
@@ -34,14 +36,14 @@ class DfaState(NamedTuple):
 
 
 class DfaBuilder:
-    """Computes DFA states on demand. Methods raise PatternError when `WORK_MAX` is spent.
+    """Computes DFA states on demand. Methods raise PatternError when `work_max` is spent.
 
     A character is given as the bits of all charsets of the automaton that contain it.
     """
 
-    def __init__(self, nfa: Nfa) -> None:
+    def __init__(self, nfa: Nfa, work_max: int) -> None:
         self._nfa = nfa
-        self._spend_work_budget = _WorkLimit().spend
+        self._spend_work_budget = _WorkLimit(work_max).spend
         self._formulas = Formulas(self._spend_work_budget)
         self._lookbehind_index_by_goal = {
             goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())
@@ -182,10 +184,10 @@ class DfaBuilder:
 class _WorkLimit:
     """Apart from the builder, because its formulas spend too: a cycle would keep all their tables in memory."""
 
-    def __init__(self) -> None:
-        self._work = 0
+    def __init__(self, work_max: int) -> None:
+        self._work_left = work_max
 
     def spend(self) -> None:
-        self._work += 1
-        if self._work > WORK_MAX:
+        self._work_left -= 1
+        if self._work_left < 0:
             raise PatternError(TOO_COMPLEX_MESSAGE)

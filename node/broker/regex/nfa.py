@@ -72,19 +72,26 @@ type Node = Goal | ConsumeCharacter | Split | LoopEntry | LoopBack | Assert
 class Nfa:
     """Matches a pattern anywhere in a name. Raises PatternError if it would be too large.
 
+    Args:
+        shares_tails: equal parts with the same continuation become one node. Otherwise the DFA of `^(.*a.*|.*b.*)$`
+            has to remember which of the words it has seen, and doubles with each.
+
     Attributes:
         lookbehinds: the start and the goal of each. One that is inside another comes before it.
         charsets: all that are read, each with a bit of its own.
     """
 
-    def __init__(self, tree: Tree) -> None:
+    def __init__(self, tree: Tree, *, shares_tails: bool = False) -> None:
         self.lookbehinds: dict[Hashable, tuple[Node, Goal]] = {}
         self.charsets: dict[Charset, int] = {}
         self._size = 0
         self._loops: list[Split] = []
         # By the identity of a tree: to hash a large one again for each repetition would take long.
         self._charset_bit_by_tree: dict[int, int] = {}
-        self._lookbehind_by_tree: dict[int, tuple[Node, Goal]] = {}
+        self._lookaround_by_tree: dict[int, tuple[Node, Goal]] = {}
+        self._shape_by_tree: dict[int, int] = {}
+        self._shapes: dict[Hashable, int] = {}
+        self._tails: dict[tuple[int, Node, Goal], Node] | None = {} if shares_tails else None
         self.goal = Goal()
         anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
         self.start = run(self._build(syntax_tree.Concatenation((anywhere, tree)), self.goal, self.goal))
@@ -95,9 +102,25 @@ class Nfa:
             loop.branches.clear()
 
     def _build(self, tree: Tree, following: Node, goal: Goal) -> Call[Node]:
+        if self._tails is None or not _is_worth_sharing(tree):
+            return (yield from self._build_new(tree, following, goal))
+        if id(tree) not in self._shape_by_tree:
+            key = syntax_tree.hashable_key(tree)
+            self._shape_by_tree[id(tree)] = self._shapes.setdefault(key, len(self._shapes))
+        tail = (self._shape_by_tree[id(tree)], following, goal)
+        if tail in self._tails:
+            self._count_part()
+        else:
+            self._tails[tail] = yield from self._build_new(tree, following, goal)
+        return self._tails[tail]
+
+    def _count_part(self) -> None:
         self._size += 1
         if self._size > SIZE_MAX:
             raise PatternError("its repetitions are too long")
+
+    def _build_new(self, tree: Tree, following: Node, goal: Goal) -> Call[Node]:
+        self._count_part()
         match tree:
             case syntax_tree.Character(charset):
                 if id(tree) not in self._charset_bit_by_tree:
@@ -125,14 +148,16 @@ class Nfa:
                 return Assert(start, end, tree.is_negated, following)
 
     def _build_lookaround(self, tree: syntax_tree.Lookaround) -> Call[tuple[Node, Goal]]:
-        if id(tree) in self._lookbehind_by_tree:
-            return self._lookbehind_by_tree[id(tree)]
+        if id(tree) in self._lookaround_by_tree:
+            return self._lookaround_by_tree[id(tree)]
         goal = Goal(is_behind=tree.is_behind)
         built = (yield self._build(tree.body, goal, goal)), goal
         if tree.is_behind:
-            built = self._lookbehind_by_tree[id(tree)] = self.lookbehinds.setdefault(
+            built = self._lookaround_by_tree[id(tree)] = self.lookbehinds.setdefault(
                 syntax_tree.hashable_key(tree.body), built
             )
+        elif self._tails is not None:
+            self._lookaround_by_tree[id(tree)] = built
         return built
 
     def _build_repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Call[Node]:
@@ -152,3 +177,10 @@ class Nfa:
         for _ in range(tree.min_count):
             start = yield self._build(tree.body, start, goal)
         return start
+
+
+def _is_worth_sharing(tree: Tree) -> bool:
+    """The others are shared by their parts. To compare each of many stacked quantifiers would take quadratic time."""
+    if isinstance(tree, syntax_tree.Repeat):
+        return not isinstance(tree.body, syntax_tree.Repeat | syntax_tree.Atomic)
+    return isinstance(tree, syntax_tree.Character | syntax_tree.Lookaround)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from itertools import product
 from random import Random
+from string import ascii_lowercase
 
 import pytest
 
@@ -193,3 +194,34 @@ def test_each_name_that_matches_has_the_required_text() -> None:
         automaton = decode_automaton(compile_pattern(pattern))
         text = automaton.required_text()
         assert all(text in name for name in names if automaton.matches(name)), pattern
+
+
+@pytest.mark.parametrize(
+    ("whole", "item", "count"),
+    [
+        ("^({})$", ".*{}.*", 180),
+        ("{}", "^.*{}.*$", 30),
+        ("(?i)^(?:{})$", "(.*{}.*)", 30),
+        ("^(?!({})$)", ".*{}.*", 30),
+        (r"^(amq\.gen.*|{})\.dlq$", "[a-z.]*{}.+", 30),
+        ("^({})$", r".*\b{}\b.*", 30),
+    ],
+)
+def test_list_of_words_matches_as_in_python(whole: str, item: str, count: int) -> None:
+    random = Random(count)
+    words = ["".join(random.choices(ascii_lowercase, k=random.randint(4, 8))) for _ in range(count)]
+    pattern = whole.format("|".join(map(item.format, words)))
+    names = [f"eu.{text}.new.dlq" for word in words for text in (word, word[1:], word.upper(), f"{word}\n")]
+    expected = [name for name in names if re.search(pattern, name)]
+    assert 0 < len(expected) < len(names)
+    assert [name for name in names if allows(pattern, name)] == expected
+
+
+def test_alternatives_with_equal_endings_match_as_in_python() -> None:
+    random = Random(7)
+    for _ in range(150):
+        ending = random_pattern(random, 1)
+        pattern = "|".join(f"(?:{random_pattern(random, 1)})(?:{ending})" for _ in range(3))
+        names = [random_name(random) for _ in range(20)]
+        expected = [name for name in names if re.search(pattern, name, re.ASCII)]
+        assert [name for name in names if matches(pattern, name)] == expected, pattern
