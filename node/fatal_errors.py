@@ -2,6 +2,8 @@
 
 import errno
 
+NO_MEMORY_TEXT = "out of memory: give the command more memory, or a smaller file if it reads one"
+
 
 class ConfigError(Exception):
     """A setting is wrong; the text is the one line that the user sees. Exit code 2."""

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from node.backup import keys
 from node.cli.output import print_line, print_note, printable
+from node.config.input_files import BACKUP_KEYS, read_stream
 from node.config.textfile import TextError, decode
 from node.fatal_errors import ConfigError, describe
 from node.storage.fsync import sync_directory
@@ -15,7 +16,6 @@ from node.storage.fsync import sync_directory
 RECIPIENTS_VARIABLE = "WARREN_BACKUP_RECIPIENTS"
 IDENTITY_VARIABLE = "WARREN_BACKUP_IDENTITY"
 IDENTITY_FILE_VARIABLE = "WARREN_BACKUP_IDENTITY_FILE"
-KEY_FILE_BYTES_MAX = 1 << 20
 _ENCRYPTED_PREFIXES = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----")
 
 
@@ -58,13 +58,13 @@ def _read(file: str, option: str) -> str:
         raise ConfigError(f"{option} takes the name of a file, and was given a private key")
     try:
         with open(file, "rb") as stream:
-            raw = stream.read(KEY_FILE_BYTES_MAX + 1)
+            raw = read_stream(stream, repr(file), BACKUP_KEYS)
+    except TextError as error:
+        raise ConfigError(f"{option}: {error}") from None
     except OSError as error:
         raise ConfigError(f"{option}: cannot read {file!r}: {describe(error)}") from None
     if raw.startswith(_ENCRYPTED_PREFIXES):
         raise ConfigError(f"{option}: {file!r} is encrypted itself: give what `age -d` makes of it")
-    if len(raw) > KEY_FILE_BYTES_MAX:
-        raise ConfigError(f"{option}: {file!r} is too large for a file of keys")
     return _decode(raw, printable(file))
 
 

@@ -10,6 +10,7 @@ from typing import Any, Final
 from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, RequestError
 from node.cli.output import print_line, print_note, printable
+from node.config.input_files import CHUNK_BYTES
 
 LOCKS_OUT: Final = "locks_out"
 """The effect by which a dry run tells that no administrator would be left."""
@@ -81,7 +82,7 @@ def ask_confirmation(api: ApiClient, question: str) -> bool:
     if is_terminal or api.context is not None:
         question = f"This is {printable(describe_cluster(api))}. {question}"
     print(f"{question} (yes/no) ", end="", flush=True)
-    answer = sys.stdin.buffer.readline() if sys.stdin is not None else b""
+    answer = sys.stdin.buffer.readline(CHUNK_BYTES) if sys.stdin is not None else b""
     if not answer.endswith(b"\n") or not is_terminal:
         print()
     return answer.strip().lower() in (b"yes", b"y")

@@ -19,7 +19,8 @@ from node.cli.contexts import Context, choose_cluster
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.parser import Parser, group_commands
-from node.fatal_errors import ConfigError, StartupError, describe
+from node.config.input_files import TextError
+from node.fatal_errors import NO_MEMORY_TEXT, ConfigError, StartupError, describe
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -39,7 +40,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         code: int = options.run(options)
     except ConfigError as error:
         return _fail(str(error), 2)
-    except (StartupError, RequestError, BackupError) as error:
+    except (StartupError, RequestError, BackupError, TextError) as error:
         # Nothing on the command line shows the current context.
         context = f" (context {options.url.name})" if isinstance(options.url, Context) else ""
         return _fail(printable(f"{error}{context}"), 1)
@@ -49,6 +50,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 0
     except OSError as error:
         return _fail(f"{error.filename}: {describe(error)}" if error.filename else describe(error), 1)
+    except MemoryError:
+        return _fail(NO_MEMORY_TEXT, 1)
     except KeyboardInterrupt:
         return 130
     return code

@@ -5,12 +5,13 @@ from getpass import getpass
 
 from node.cli.http_client import RequestError
 from node.cli.output import print_note
+from node.config.input_files import SECRET, read_input_line
 from node.config.textfile import TextError, decode
 
 
 def read_password(user: str) -> str:
     """Prompt twice at a terminal; a pipe is read once."""
-    if not sys.stdin.isatty():
+    if sys.stdin is None or not sys.stdin.isatty():
         try:
             password = read_piped_password()
         except TextError as error:
@@ -26,4 +27,4 @@ def read_password(user: str) -> str:
 
 def read_piped_password() -> str:
     """The first line. Nothing behind it is waited for, because the writer may keep the pipe open. Raises TextError."""
-    return decode(sys.stdin.buffer.readline(), "the password on standard input").partition("\n")[0]
+    return decode(read_input_line(SECRET), "the password on standard input").partition("\n")[0]

@@ -9,6 +9,7 @@ from node.cli.arguments import Commands
 from node.cli.setting_flags import add_settings, given_flags
 from node.config.settings import ENV_PREFIX, Config
 from node.runtime.processes.channel import read_start_orders
+from node.runtime.processes.shares import check_memory
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.system.platforms import require_linux
@@ -53,9 +54,8 @@ def add_restore(commands: Commands) -> None:
 def _load_config(options: argparse.Namespace, scratch: Path | None = None) -> Config:
     require_linux()
     variable = os.environ.get(f"{ENV_PREFIX}CONFIG")
-    return load_settings(
-        options.config or (Path(variable) if variable else None), given_flags(options), scratch=scratch
-    )
+    file = options.config or (Path(variable) if variable else None)
+    return check_memory(load_settings(file, given_flags(options), scratch=scratch))
 
 
 def _restore(options: argparse.Namespace) -> int:

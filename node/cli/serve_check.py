@@ -1,9 +1,11 @@
 """`warren serve --check`: says whether a node would accept its settings, and what it would warn of."""
 
 import logging
+import os
 import sys
 import tempfile
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from logging.handlers import BufferingHandler
 from pathlib import Path
 
@@ -18,9 +20,8 @@ def run_check(load: Callable[[Path], Config]) -> int:
     log = BufferingHandler(sys.maxsize)
     log.setLevel(logging.WARNING)
     logging.root.addHandler(log)
-    writable = Path("/", RUNTIME_DIRECTORY) if is_image() else None  # the rest may be read-only
     try:
-        with tempfile.TemporaryDirectory(prefix="warren-check-", dir=writable) as scratch:
+        with _scratch_folder() as scratch:
             config = load(Path(scratch))
             check_config(config)
     finally:
@@ -28,3 +29,10 @@ def run_check(load: Callable[[Path], Config]) -> int:
     print_warnings(record.getMessage() for record in log.buffer)
     print_line(f"the settings of node {config.name} of cluster {config.cluster_name} are valid")
     return 0
+
+
+def _scratch_folder() -> AbstractContextManager[str]:
+    """Only the settings of the image need one. Elsewhere a node runs without any folder for temporary files."""
+    if is_image():
+        return tempfile.TemporaryDirectory(prefix="warren-check-", dir=Path("/", RUNTIME_DIRECTORY))
+    return nullcontext(os.devnull)

@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
+from node.config.input_files import PEM, read_bytes
 from node.config.memory_file import create_memory_file
-from node.config.textfile import TextError, decode, read_bytes
+from node.config.textfile import TextError, decode
 
 _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
@@ -16,7 +17,7 @@ _DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 
 def read_pem(path: Path) -> bytes:
     """The text of a file in UTF-8. Raises TextError, whose text names the file."""
-    return clean_pem(read_bytes(path), str(path))
+    return clean_pem(read_bytes(path, PEM), str(path))
 
 
 def clean_pem(raw: bytes, name: str) -> bytes:

@@ -11,14 +11,18 @@ import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
+from typing import Any
 
 from pydantic import ValidationError
 
+from node.config.input_files import SETTINGS, read_stream
 from node.config.model import ENV_PREFIX, Config
+from node.config.tables import misplaced_table, slipped_settings
 from node.config.textfile import TextError, decode, read_secret_file
 from node.fatal_errors import ConfigError
+from node.limits import JSON_DEPTH_MAX
 
-__all__ = ["ENV_PREFIX", "SECRETS", "Config", "ConfigError", "load", "setting_names"]
+__all__ = ["ENV_PREFIX", "SECRETS", "Config", "ConfigError", "load", "read_settings_file", "setting_names"]
 
 # Kubernetes sets these in every pod beside a service whose name begins with "warren": WARREN_PORT_5672_TCP_ADDR
 # and, as a URL, WARREN_PORT.
@@ -58,10 +62,14 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     Raises:
         ConfigError: one line that names the setting and where it was set.
     """
-    from_file = _read(file) if file else {}
+    from_file = read_settings_file(file) if file else {}
     _reject_unknown(file, from_file)
-    config = _build(file, from_file, flags)
-    notes = list(_notes_on_sign_on(config))
+    slipped = [f"{file}: {text}" for text in slipped_settings(from_file, setting_names())]
+    try:
+        config = _build(file, from_file, flags)
+    except ConfigError as error:
+        raise ConfigError("; ".join([str(error), *slipped])) from None
+    notes = [*slipped, *_notes_on_sign_on(config)]
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
         # The store could never have so much free space, and publishers would wait for ever.
         config = config.model_copy(update={"disk_free_bytes_min": config.store_size_bytes_max // 2})
@@ -167,6 +175,8 @@ def _secrets_of_variables() -> dict[str, str]:
 
 
 def _reject_unknown(file: Path | None, from_file: Mapping[str, object]) -> None:
+    if fault := misplaced_table(from_file):
+        raise ConfigError(f"{file}: {fault}")
     for name in from_file:
         if name not in setting_names():
             raise ConfigError(f"{file}: there is no setting {name!r} (see warren serve --help)")
@@ -187,13 +197,33 @@ def _unknown_variables() -> list[str]:
     ]
 
 
-def _read(file: Path) -> dict[str, object]:
+def read_settings_file(file: Path) -> dict[str, Any]:
+    """Its keys and values, unchecked. Raises ConfigError."""
+    too_deep = f"it is nested deeper than {JSON_DEPTH_MAX} levels"
     try:
-        return tomllib.loads(decode(file.read_bytes(), "it"))
+        with file.open("rb") as stream:
+            values = tomllib.loads(decode(read_stream(stream, "it", SETTINGS), "it"))
     except OSError as error:
-        raise ConfigError(f"cannot read configuration {file}: {error.strerror or error}") from None
+        reason = error.strerror or str(error)
     except (tomllib.TOMLDecodeError, TextError) as error:
-        raise ConfigError(f"cannot read configuration {file}: {error}".replace("\n", " ")) from None
+        reason = str(error).replace("\n", " ")
+    except ValueError:
+        reason = "it has a number with too many digits"
+    except RecursionError:
+        reason = too_deep
+    else:
+        if _fits_levels(values, JSON_DEPTH_MAX):
+            return values
+        reason = too_deep
+    raise ConfigError(f"cannot read configuration {file}: {reason}")
+
+
+def _fits_levels(value: object, levels: int) -> bool:
+    """Dotted keys nest without any recursion of the parser."""
+    if not isinstance(value, dict | list):
+        return True
+    members = value.values() if isinstance(value, dict) else value
+    return levels > 0 and all(_fits_levels(each, levels - 1) for each in members)
 
 
 def _format_error(

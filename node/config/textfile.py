@@ -5,6 +5,17 @@ import re
 from pathlib import Path
 from typing import Final
 
+from node.config.input_files import SECRET, SETTINGS, FileKind, TextError, read_bytes
+
+__all__ = [
+    "TextError",
+    "decode",
+    "describe_undecodable",
+    "read_secret_file",
+    "read_text",
+    "without_blank_lines",
+]
+
 _STRAY_CHARACTER: Final = re.compile(r"\x00|^\ufeff|\x1a\Z", re.MULTILINE)
 """These are valid UTF-8, but no editor shows them, so they would change a name or a secret unnoticed."""
 _CAUSE_BY_CHARACTER: Final = {
@@ -14,29 +25,17 @@ _CAUSE_BY_CHARACTER: Final = {
 }
 
 
-class TextError(ValueError):
-    """The file cannot be read or used. The text is one line that names the file and the cause."""
-
-
-def read_text(path: Path) -> str:
+def read_text(path: Path, kind: FileKind = SETTINGS) -> str:
     """Read a file; see `decode`. Raises TextError, which names the file."""
-    return decode(read_bytes(path), str(path))
+    return decode(read_bytes(path, kind), str(path))
 
 
 def read_secret_file(path: Path) -> str:
     """Read a password or a secret. Raises TextError, also if the file is empty."""
-    text = without_blank_lines(read_text(path))
+    text = without_blank_lines(read_text(path, SECRET))
     if not text:
         raise TextError(f"{path} is empty")
     return text
-
-
-def read_bytes(path: Path) -> bytes:
-    """Read a file for `decode`. Raises TextError."""
-    try:
-        return path.read_bytes()
-    except OSError as error:
-        raise TextError(f"cannot read {path}: {error.strerror or error}") from error
 
 
 def decode(raw: bytes, name: str) -> str:

@@ -3,7 +3,9 @@
 import asyncio
 import logging
 import os
+import shutil
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import combinations
 from pathlib import Path
 
@@ -23,6 +25,9 @@ from node.storage.data_directory import has_data, inspect_directory
 from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers
 from node.system.logs import warn_always
 lazy from node.auth.oauth.provider_client import ProviderError, client_tls_context  # few nodes need it
+
+PLAUSIBLE_BYTES_MIN = 4096
+"""A smaller size was probably meant in megabytes."""
 
 logger = logging.getLogger(__name__)
 
@@ -44,6 +49,10 @@ def check_config(config: Config) -> None:
         check_distinct(_listeners(config))
     except StartupError as error:
         raise ConfigError(str(error)) from error
+    _warn_of_bare_sizes(config)
+    if 0 < config.memory_bytes_max <= config.cache_bytes_max * config.processes:
+        logger.warning("cache_bytes_max leaves nothing of memory_bytes_max: lower it")
+    _warn_of_disk_reserve(config)
     _warn_of_provider_ca(config)
     _warn_if_not_writable(config.data)
     if inputs.definitions is not None:
@@ -51,9 +60,41 @@ def check_config(config: Config) -> None:
 
 
 def _check_peers(config: Config) -> None:
+    """Only founders depend on all of these addresses."""
     for one, other in combinations(config.peers, 2):
         if one.address == other.address:
-            raise ConfigError(f"peers: {one.name} and {other.name} have the same address, {one.address}")
+            fault = f"peers: {one.name} and {other.name} have the same address, {one.address}"
+            if _founds_cluster(config):
+                raise ConfigError(fault)
+            logger.warning("%s", fault)
+
+
+def _founds_cluster(config: Config) -> bool:
+    return config.may_bootstrap and not has_data(config.data) and not config.standby_of
+
+
+def _warn_of_bare_sizes(config: Config) -> None:
+    for name in Config.model_fields:
+        is_size = name.endswith(("_bytes_max", "_bytes_min")) and name in config.model_fields_set
+        if is_size and 0 < (size_bytes := getattr(config, name)) < PLAUSIBLE_BYTES_MIN:
+            logger.warning("%s is only %d bytes: if you mean more, add a unit such as MiB", name, size_bytes)
+
+
+def _warn_of_disk_reserve(config: Config) -> None:
+    """It is no error, since the node may get its volume later."""
+    with suppress(OSError):
+        if (
+            total_bytes := shutil.disk_usage(_nearest_folder(config.data)).total
+        ) <= config.disk_free_bytes_min:
+            logger.warning(
+                "disk_free_bytes_min is more than the %d MiB of the disk of %s, so publishers would be blocked",
+                total_bytes >> 20,
+                config.data,
+            )
+
+
+def _nearest_folder(data: Path) -> Path:
+    return next(each for each in (data, *data.absolute().parents) if os.access(each, os.F_OK))
 
 
 def _warn_of_provider_ca(config: Config) -> None:
@@ -67,7 +108,7 @@ def _warn_of_provider_ca(config: Config) -> None:
 
 def _warn_if_not_writable(data: Path) -> None:
     """It is no error, since the node may run as another user, or get its volume later."""
-    nearest = next(each for each in (data, *data.absolute().parents) if os.access(each, os.F_OK))
+    nearest = _nearest_folder(data)
     if not os.access(nearest, os.W_OK | os.X_OK):
         logger.warning("data directory %s: a start fails unless its user may write to %s", data, nearest)
 
@@ -84,9 +125,9 @@ def _listeners(config: Config) -> Iterator[tuple[str, Address]]:
 
 
 def _check_definitions(config: Config, file: DefinitionsFile) -> None:
-    """A start would go on without a file that it cannot import, but nobody wants that."""
+    """A start goes on without a file that it cannot import, so all of this is a warning."""
     vhosts, users = {"/", config.default_vhost}, {config.default_user}
-    if has_data(config.data) or not config.may_bootstrap or config.standby_of:
+    if not _founds_cluster(config):
         for kind, known in (("vhost", vhosts), ("user", users)):
             for name in sorted(named_elsewhere(file.definitions, kind) - known):
                 logger.warning(
@@ -96,7 +137,8 @@ def _check_definitions(config: Config, file: DefinitionsFile) -> None:
     try:
         plan = asyncio.run(rehearse_import(file.definitions, vhosts=vhosts, users=users))
     except InvalidDefinitions as error:
-        raise ConfigError(f"definitions: {file.path} cannot be imported: {error}") from None
+        logger.warning("definitions: a node starts without %s, which it cannot import: %s", file.path, error)
+        return
     for label, remarks in (("left out", plan.left_out), ("no effect", plan.no_effect)):
         for remark in remarks:
             logger.warning("definitions: %s: %s: %s", label, remark.subject, remark.reason)

@@ -15,8 +15,9 @@ from cluster.replication.version import FLOOR
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.version import Behaviour
+from node.config.input_files import DEFINITIONS, read_bytes
 from node.config.settings import ConfigError
-from node.config.textfile import TextError, read_bytes
+from node.config.textfile import TextError
 from node.core import NodeCore
 from node.errors import PreconditionFailed
 from node.management.administration import Administration
@@ -82,7 +83,7 @@ def _files_in(folder: Path) -> list[Path]:
 
 
 def _read_file(path: Path) -> DefinitionsFile:
-    raw = read_bytes(path)
+    raw = read_bytes(path, DEFINITIONS)
     if not raw:  # RabbitMQ starts with such a placeholder
         logger.warning("definitions: %s is empty", path)
     definitions = parse_definitions(raw, str(path)) if raw else {}

@@ -78,6 +78,10 @@ def test_good_settings_pass_in_silence(settings: str, capsys: pytest.CaptureFixt
         ('mqtt = "0.0.0.0:5672"', "amqp and mqtt have the same port"),
         (f'{SECRET}amqp = "127.0.0.1:7672"', "amqp and cluster have the same port"),
         ('processes = 4\nmemory_bytes_max = "256MiB"', "processes: each needs"),
+        ("memory_bytes_max = 2048", "memory_bytes_max: is 2,048 bytes"),
+        ('[cluster]\nname = "a"', "[cluster] begins a table"),
+        ('[server]\nname = "a"', "[server] begins a table"),
+        ("[sso_token_params]\nshards = 3", "the table [sso_token_params] has shards"),
         ('data = "junk"', "data directory junk"),
     ],
 )
@@ -87,6 +91,37 @@ def test_bad_settings_get_one_line_and_two(
     code, said = check(capsys, f"{WITH_WARNING}{settings}")
     assert (code, said.count("\n")) == (2, 1)
     assert error in said
+
+
+@pytest.mark.parametrize(
+    ("settings", "warning"),
+    [
+        ('memory_bytes_max = "100MiB"', "a node needs 128 MiB"),
+        ("message_size_bytes_max = 2048", "message_size_bytes_max is only 2048 bytes"),
+        ('memory_bytes_max = "1GiB"\ncache_bytes_max = "2GiB"', "leaves nothing of memory_bytes_max"),
+        ('store_size_bytes_max = "2PiB"\ndisk_free_bytes_min = "1PiB"', "publishers would be blocked"),
+        ('[oauth_scope_aliases]\nops = "tag:monitoring"\ndata = "/srv"', "[oauth_scope_aliases] has data,"),
+        (f'{SECRET}seeds = "127.0.0.1:2"\npeers = "a=127.0.0.1:1,b=127.0.0.1:1"', "have the same address"),
+    ],
+)
+def test_likely_mistake_with_which_a_node_runs_is_a_warning(
+    settings: str, warning: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    code, said = check(capsys, settings)
+    assert (code, said.count("\n")) == (0, 1)
+    assert warning in said
+
+
+def test_start_refuses_the_same_memory_limit(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["serve", "--memory-bytes-max=2048", "--definitions=junk"]) == 2
+    assert "memory_bytes_max: is 2,048 bytes" in capsys.readouterr().err
+
+
+def test_it_needs_no_folder_for_temporary_files(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", "absent")
+    assert check(capsys, "") == (0, "")
 
 
 def test_it_works_beside_a_node_that_holds_port_and_data(capsys: pytest.CaptureFixture[str]) -> None:
@@ -166,11 +201,12 @@ def test_folder_that_this_user_cannot_write_to_is_a_warning(
         ({"queues": [QUEUE]}, "there is no vhost 'shop'"),
     ],
 )
-def test_definitions_that_would_not_be_imported_are_bad(
+def test_definitions_that_would_not_be_imported_are_a_warning(
     definitions: object, error: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     code, said = check(capsys, with_definitions(definitions))
-    assert code == 2
+    assert code == 0
+    assert "a node starts without definitions.json" in said
     assert error in said
 
 

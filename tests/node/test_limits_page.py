@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from node import limits
+from node.config.input_files import FileKind
 
 PAGE = (Path(__file__).parents[2] / "docs/reference/limits.md").read_text()
 CONSTANTS = {
@@ -84,6 +85,21 @@ CONSTANTS = {
         "rows per page": "management.api.responses.pagination.PAGE_SIZE_MAX",
         "messages deleted or moved by one request": "management.api.resources.messages.selection.SELECTED_MAX",
     },
+    "Files": {
+        "settings in TOML, a context, or a file of RabbitMQ such as `rabbitmq.conf`": "config.input_files.SETTINGS",
+        "password or secret": "config.input_files.SECRET",
+        "certificates and keys in PEM": "config.input_files.PEM",
+        "certificates and keys that the URI of a link names": "net.outbound.tls_options.FILE_BYTES_MAX",
+        "keys for tokens (`oauth_keys_file`)": "auth.oauth.key_sources.KEYS_BYTES_MAX",
+        "recipients or identities of a backup": "config.input_files.BACKUP_KEYS",
+        "message body for `warren publish`, `warren mqtt publish` or `rabbitmqadmin publish`": (
+            "config.input_files.MESSAGE"
+        ),
+        "passwords or ACL of Mosquitto": "config.input_files.MOSQUITTO",
+        "definitions, in each file": "config.input_files.DEFINITIONS",
+        "nesting of settings or definitions": "limits.JSON_DEPTH_MAX",
+        "nesting of an Erlang term, as in `advanced.config`": "config.erlang_terms.DEPTH_MAX",
+    },
     "Shovels, federation and bridges": {
         "shovels, upstreams and bridges per cluster": "broker.metadata.state.links.LINK_PARAMETERS_MAX",
         "running links per node": "links.manager.LINKS_MAX",
@@ -132,7 +148,8 @@ def test_each_row_has_the_value_of_its_constant(section: str) -> None:
     values = {}
     for what, constant in CONSTANTS[section].items():
         module, _, name = constant.rpartition(".")
-        values[what] = pkgutil.resolve_name(f"node.{module}:{name}")
+        value = pkgutil.resolve_name(f"node.{module}:{name}")
+        values[what] = value.bytes_max if isinstance(value, FileKind) else value
     assert stated(section) == values
 
 

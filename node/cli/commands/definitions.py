@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import sys
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
@@ -14,10 +13,9 @@ from node.cli.command_words import WordGuard
 from node.cli.destructive import add_yes, confirm_lockout
 from node.cli.effects import describe_effects
 from node.cli.http_client import RequestError
-from node.cli.output import format_cell, print_line, print_note, show_json, table
+from node.cli.output import format_cell, format_count, print_line, print_note, show_json, table
 from node.cli.split_definitions import SECTION_ORDER, USER_SECTIONS, split_definitions
-from node.config.textfile import TextError
-from node.management.definitions.files import parse_definitions
+from node.management.definitions.files import BUFFER_TEXT, STAYS_TEXT, read_given_definitions
 from node.storage import fsync
 from node.system.file_modes import make_output_private
 
@@ -75,7 +73,7 @@ def _export(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _import(api: ApiClient, options: argparse.Namespace) -> None:
-    definitions = _read(options.file)
+    definitions = read_given_definitions(str(options.file))
     if options.no_users:
         definitions = {name: part for name, part in definitions.items() if name not in USER_SECTIONS}
     api.timeout_s = TIMEOUT_S
@@ -100,6 +98,20 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         for text in (*describe_remarks(remarks), *effects):
             print_note(text)
     print_line(f"imported: {_describe_counts(definitions, left_out)}")
+    if refused := sum(map(_is_refused, left_out)):
+        raise RequestError(
+            f"the import is incomplete: correct or remove {format_count(refused, 'object')} that it could not take, "
+            "and import the file again"
+        )
+
+
+def _is_refused(left_out: Mapping[str, Any]) -> bool:
+    """False for what an import leaves out on purpose, however good the file is."""
+    kind, reason = left_out["kind"], left_out["reason"]
+    is_cluster_name = (kind, left_out.get("name")) == ("global parameter", "cluster_name")
+    return not (
+        kind in ("section", "member") or is_cluster_name or STAYS_TEXT in reason or reason == BUFFER_TEXT
+    )
 
 
 def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:
@@ -109,15 +121,6 @@ def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:
             kind, vhost, name = _name(each)
             place = f" in the virtual host {vhost}" if each.get("vhost") else ""
             yield f"{label}: {kind} {name}{place}: {format_cell(each['reason'])}"
-
-
-def _read(file: Path) -> dict[str, Any]:
-    try:
-        if file == STDIO:
-            return parse_definitions(sys.stdin.buffer.read(), "standard input")
-        return parse_definitions(file.read_bytes(), str(file))
-    except TextError as error:
-        raise RequestError(str(error)) from None
 
 
 def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> None:

@@ -25,6 +25,7 @@ from node.cli.http_client import RequestError
 from node.cli.name_values import is_text_header
 from node.cli.output import Item, print_line, print_note, printable
 from node.cli.taking import Taker
+from node.config.input_files import MESSAGE, read_standard_input
 from node.fatal_errors import ConfigError
 from node.message.properties import BasicProperties
 
@@ -71,7 +72,7 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
             raise RequestError(f"there is no property {name!r}, only {', '.join(valid)}")
     if options.header and "headers" in dict(options.property):
         raise ConfigError("--header does not go with --property headers: give all headers in one way")
-    body = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
+    body = read_standard_input(MESSAGE) if options.text is None else os.fsencode(options.text)
     properties = {"delivery_mode": PERSISTENT, **dict(options.property)}
     if options.header:
         properties["headers"] = dict(options.header)

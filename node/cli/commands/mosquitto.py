@@ -13,6 +13,7 @@ from node.cli.http_client import RequestError
 from node.cli.mosquitto.acl_file import Acl, parse_acl
 from node.cli.mosquitto.password_file import Passwords, parse_passwords
 from node.cli.output import print_line, print_note, table
+from node.config import input_files
 from node.config.textfile import TextError, read_text
 from node.limits import NAME_BYTES_MAX
 
@@ -87,13 +88,13 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _read(options: argparse.Namespace) -> tuple[Passwords, Acl | None]:
-    passwords, acl = options.passwords, options.acl
+    passwords, acl, kind = options.passwords, options.acl, input_files.MOSQUITTO
     if not (passwords or acl):
         raise RequestError("name Mosquitto's files, with --passwords, --acl or both")
     try:
         return (
-            parse_passwords(read_text(passwords), str(passwords)) if passwords else Passwords({}, []),
-            parse_acl(read_text(acl), str(acl)) if acl else None,
+            parse_passwords(read_text(passwords, kind), str(passwords)) if passwords else Passwords({}, []),
+            parse_acl(read_text(acl, kind), str(acl)) if acl else None,
         )
     except TextError as error:
         raise RequestError(str(error)) from None

@@ -2,7 +2,6 @@
 
 import argparse
 import os
-import sys
 from base64 import b64encode
 from collections.abc import Iterator
 from itertools import islice
@@ -15,6 +14,7 @@ from node.cli.listing import show_fields
 from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
 from node.cli.quantities import duration_s
 from node.cli.watching import PAYLOAD_BYTES_MAX, add_watch_options, watch
+from node.config.input_files import MESSAGE, read_standard_input
 from node.fatal_errors import ConfigError
 
 PAGE_SIZE = 500
@@ -153,7 +153,7 @@ def _subscribe(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _publish(api: ApiClient, options: argparse.Namespace) -> None:
-    payload = sys.stdin.buffer.read() if options.text is None else os.fsencode(options.text)
+    payload = read_standard_input(MESSAGE) if options.text is None else os.fsencode(options.text)
     message = {
         "topic": options.topic,
         "payload": b64encode(payload).decode(),

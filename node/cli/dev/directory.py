@@ -6,7 +6,6 @@ Node nK lives in the folder nK, and its ports follow from K. The folder of a dra
 import contextlib
 import re
 import secrets
-import tomllib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,7 +14,7 @@ from typing import Any, Self
 from cluster.roster import Roster, Tombstone
 from node.cli.certs import link_ca
 from node.cli.dev.optional_ports import OPTIONAL_PORTS, OPTIONAL_SETTINGS
-from node.config.settings import Config
+from node.config.settings import Config, read_settings_file
 from node.config.textfile import read_text
 from node.fatal_errors import ConfigError
 from node.net.tls.ca import CertificateAuthority
@@ -117,7 +116,7 @@ class DevDirectory:
         file = self.config_file(name)
         # If this fails, loading the file reports what is wrong with it.
         with contextlib.suppress(OSError, ValueError):
-            text, count = _STORED_CA_KEY.subn(r"\1_ca_file", file.read_text())
+            text, count = _STORED_CA_KEY.subn(r"\1_ca_file", read_text(file))
             if count:
                 write_file(file, text, mode=0o600)
         return file
@@ -149,8 +148,8 @@ class DevDirectory:
 
     def _last_written_config(self) -> dict[str, Any]:
         for name in self.names():
-            with contextlib.suppress(OSError, ValueError):
-                return tomllib.loads(read_text(self.config_file(name)))
+            with contextlib.suppress(ConfigError):
+                return read_settings_file(self.config_file(name))
         return {}
 
     def departure(self, name: str) -> Tombstone | None:

@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import shutil
 import stat
 import sys
 from collections.abc import Iterator
@@ -17,6 +16,7 @@ from node.cli.dumps.lines import message_of
 from node.cli.dumps.values import BadValue
 from node.cli.dumps.writer import STANDARD_STREAM
 from node.cli.http_client import RequestError
+from node.config.input_files import CHUNK_BYTES
 from node.fatal_errors import ConfigError, describe
 from node.message.dumped import DumpedMessage
 
@@ -122,10 +122,18 @@ def opened_for_rereading(name: str) -> Iterator[BinaryIO]:
         if not stat.S_ISREG(os.fstat(stream.fileno()).st_mode):
             try:
                 copy = files.enter_context(TemporaryFile())
-                shutil.copyfileobj(stream, copy)
+                _copy_while_text(stream, copy)
                 copy.seek(0)
             except OSError as error:
                 where = f"cannot keep the input in {gettempdir()} until it is checked"
                 raise RequestError(f"{where}: {describe(error)}; set TMPDIR, or name a file") from None
             stream = copy
         yield stream
+
+
+def _copy_while_text(stream: BinaryIO, copy: BinaryIO) -> None:
+    """A line with a zero byte fails the check, so the rest of an archive or a device need not fill the disk."""
+    while chunk := stream.read(CHUNK_BYTES):
+        copy.write(chunk)
+        if b"\0" in chunk:
+            return

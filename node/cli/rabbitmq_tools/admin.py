@@ -4,7 +4,6 @@ import base64
 import configparser
 import json
 import os
-import sys
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -14,6 +13,7 @@ from node.cli.api_client import fill_path
 from node.cli.http_client import Target
 from node.cli.output import get_dotted_field, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
+from node.config.input_files import MESSAGE, read_standard_input
 from node.config.textfile import read_text
 from node.system.local_secret import USER
 
@@ -202,7 +202,10 @@ def _body(noun: str, fields: dict[str, str]) -> dict[str, Any]:
             raise Failure("arguments must be a JSON object")
         arguments["x-queue-type"] = queue_type
     if noun == "publish" and "payload" not in body:
-        body |= {"payload": base64.b64encode(sys.stdin.buffer.read()).decode(), "payload_encoding": "base64"}
+        body |= {
+            "payload": base64.b64encode(read_standard_input(MESSAGE)).decode(),
+            "payload_encoding": "base64",
+        }
     return body
 
 

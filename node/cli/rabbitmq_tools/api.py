@@ -10,7 +10,7 @@ from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path, target_wit
 from node.cli.http_client import Request, Target, send_request
 from node.cli.output import print_warnings, printable
 from node.cli.split_definitions import split_definitions
-from node.management.definitions.files import parse_definitions
+from node.management.definitions.files import read_given_definitions
 from node.storage import fsync
 from node.system.file_modes import make_output_private
 from node.system.local_secret import USER, local_node
@@ -87,8 +87,7 @@ class Api(NamedTuple):
 
     def import_file(self, file: str, *vhost: str, **query: str) -> None:
         """Import definitions, and name what has no effect."""
-        content = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
-        for part in split_definitions(parse_definitions(content, file)):
+        for part in split_definitions(read_given_definitions(file)):
             remarks = self.call("POST", "definitions", *vhost, body=part, **query) or {}
             for key in ("left_out", "no_effect"):
                 for each in remarks.get(key, ()):

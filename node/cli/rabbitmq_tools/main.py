@@ -6,7 +6,7 @@ from node.cli.http_client import RequestError
 from node.cli.rabbitmq_tools import admin, ctl, plugins, upgrade
 from node.cli.rabbitmq_tools.api import EXIT_BAD_DATA, EXIT_UNAVAILABLE, Failure, warn
 from node.config.textfile import TextError
-from node.fatal_errors import ConfigError
+from node.fatal_errors import NO_MEMORY_TEXT, ConfigError
 
 TOOLS = {
     "rabbitmqctl": ctl.run,
@@ -26,6 +26,8 @@ def main(tool: str, arguments: list[str]) -> int:
         text, code = str(error), EXIT_UNAVAILABLE
     except (OSError, TextError, ConfigError) as error:
         text, code = str(error), EXIT_BAD_DATA
+    except MemoryError:
+        text, code = NO_MEMORY_TEXT, EXIT_BAD_DATA
     else:
         return 0
     if tool == "rabbitmqadmin":

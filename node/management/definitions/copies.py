@@ -20,14 +20,13 @@ from node.links.quantities import normalize_parameter
 from node.links.shovel.settings import AMQP10, ShovelSettings
 from node.links.uri import Uri, parse_uri, with_vhost
 from node.management.consequences import Consequence, Effect
-from node.management.definitions.files import ORIGINAL_VHOST_FIELD, PAUSED_FIELD
+from node.management.definitions.files import BUFFER_TEXT, ORIGINAL_VHOST_FIELD, PAUSED_FIELD
 from node.management.definitions.plan import ImportPlan, Remark
 from node.management.definitions.section import Entity
 from node.message.republish import SHOVEL_QUEUE_NAME
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 _VERSION_FIELDS: Final = ("rabbit_version", "rabbitmq_version")
-_BUFFER_TEXT: Final = "it is the buffer of a link of the original, so nothing would empty it"
 _SHARED_SOURCE_TEXT: Final = "it is paused, because it would take the messages of the original's link at {}"
 _UNKNOWN_ORIGIN_TEXT: Final = (
     "it is paused, because it works in the virtual host {0!r}, and the file does not say whether it comes from there: "
@@ -75,7 +74,7 @@ class VhostCopy:
         if self._origin_of(queue) == self._vhost or self._metadata.topology.queue(self._vhost, queue["name"]):
             return True
         self._left_out.append(
-            Remark({"kind": "queue", "vhost": self._vhost, "name": queue["name"]}, _BUFFER_TEXT)
+            Remark({"kind": "queue", "vhost": self._vhost, "name": queue["name"]}, BUFFER_TEXT)
         )
         return False
 

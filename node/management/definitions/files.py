@@ -3,8 +3,10 @@
 import json
 from collections.abc import Callable, Iterable
 from functools import partial
+from pathlib import Path
 from typing import Any
 
+from node.config.input_files import DEFINITIONS, STANDARD_INPUT, read_bytes, read_standard_input
 from node.config.textfile import TextError, describe_undecodable
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
@@ -21,13 +23,24 @@ ORIGINAL_VHOST_FIELD = "original_vhost_name"
 REPEATED_KEYS_FIELD = "warren_repeated_keys"
 """The field that `record_repeated_keys` adds. It travels with the definitions from the CLI to the node."""
 
+BUFFER_TEXT = "it is the buffer of a link of the original, so nothing would empty it"
+STAYS_TEXT = "stays as it is"
+"""By these words, the command knows what an import has left out on purpose."""
+
 OnRepeatedKey = Callable[[str], None] | None
+
+
+def read_given_definitions(file: str) -> dict[str, Any]:
+    """Of the argument of a command, where `-` is standard input. Raises TextError or OSError."""
+    if file == "-":
+        return parse_definitions(read_standard_input(DEFINITIONS), STANDARD_INPUT)
+    return parse_definitions(read_bytes(Path(file), DEFINITIONS), file)
 
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     """The definitions in a file. Raises TextError, whose text begins with `name`, if it holds none."""
     too_deep = TextError(f"{name} is nested deeper than {JSON_DEPTH_MAX} levels")
-    if not raw.strip():
+    if not raw or raw.isspace():
         raise TextError(f"{name} is empty")
     repeated: list[str] = []
     try:

@@ -15,7 +15,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
-from node.management.definitions.files import REPEATED_KEYS_FIELD
+from node.management.definitions.files import REPEATED_KEYS_FIELD, STAYS_TEXT
 from node.management.definitions.section import (
     Entity,
     EntityKey,
@@ -222,7 +222,7 @@ class _Planner:
         entity = section.without_defaults(before, entity)
         reason = self._missing_dependency(section, entity)
         if before is not None and not section.is_updatable:
-            reason = "it is there with other properties, and stays as it is"
+            reason = f"it is there with other properties, and {STAYS_TEXT}"
         commands: list[Command] = []
         try:
             if not reason:

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from node.config.input_files import PEM, read_bytes
 from node.storage import fsync
 from node.system.file_modes import make_public
 
@@ -35,8 +36,8 @@ class CertificateAuthority:
         self.file = directory / "authority.pem"
         key_file = directory / "authority.key"
         if self.file.exists() and key_file.exists():
-            self._certificate = x509.load_pem_x509_certificate(self.file.read_bytes())
-            key = serialization.load_pem_private_key(key_file.read_bytes(), password=None)
+            self._certificate = x509.load_pem_x509_certificate(read_bytes(self.file, PEM))
+            key = serialization.load_pem_private_key(read_bytes(key_file, PEM), password=None)
             if not isinstance(key, ec.EllipticCurvePrivateKey):
                 raise ValueError(f"{key_file} was not made by this command")
             self._key = key

@@ -10,9 +10,28 @@ from node.system.memory import MemoryLimit, usable_bytes
 
 MEMORY_BYTES_MIN = 128 << 20
 """With less, the memory alarm of a process would never end."""
+USABLE_BYTES_MIN = 64 << 20
+"""A process without any data takes more than the alarm leaves of this."""
 STORE_BYTES_MIN = 64 << 20
 STORE_SPARE_BYTES = 256 << 20
 PORT_MAX = 65535
+
+
+def check_memory(config: Config) -> Config:
+    """Raises ConfigError for a budget with which a node takes no message. One that is barely enough gets a note."""
+    size_bytes = config.memory_bytes_max
+    if not 0 < size_bytes < MEMORY_BYTES_MIN:
+        return config
+    needed = f"a node needs {MEMORY_BYTES_MIN >> 20} MiB"
+    if size_bytes < USABLE_BYTES_MIN:
+        raise ConfigError(
+            f"memory_bytes_max: is {size_bytes:,} bytes, and {needed}: give more, with a unit such as 2GiB"
+        )
+    return config.with_notes(
+        [
+            f"memory_bytes_max is {size_bytes >> 20} MiB, and {needed}: its memory alarm may block publishers for good"
+        ]
+    )
 
 
 def check_shares(config: Config, processes: int) -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.version import Behaviour
+from node.cli.http_client import RequestError
 from node.management.api.request_body import PARTS_MAX
 from node.management.definitions.definitions import Definitions
 from tests.management.api.client import ApiDriver
@@ -192,6 +193,10 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
     ]  # fmt: skip
 
 
+GUEST = {"user": "guest", "vhost": "/"}
+LONG_LIST = "^(.*order.*|.*payment.*|.*invoice.*|.*user.*|.*audit.*|.*email.*|.*sms.*|.*stock.*)$"
+
+
 @pytest.mark.parametrize(
     ("wanted", "is_new"),
     [
@@ -199,6 +204,11 @@ def test_a_refusal_by_the_cluster_names_everything(api: ApiDriver) -> None:
         (queue(x_dedup_window="1min", x_dedup_by="id"), True),
         ({"policies": [{"vhost": "/", "name": "p", "pattern": "", "definition": {"dedup-by": "id"}}]}, True),
         ({"users": [{"name": "u", "limits": {"max-publish-rate": "100/min"}}]}, False),
+        ({"permissions": [GUEST | {"configure": "", "write": "", "read": LONG_LIST}]}, True),
+        ({"permissions": [GUEST | {"configure": "", "write": "", "read": "^(.*a.*|.*b.*)$"}]}, False),
+        ({"topic_permissions": [GUEST | {"exchange": "amq.topic", "write": LONG_LIST, "read": ""}]}, True),
+        ({"policies": [POLICY | {"pattern": LONG_LIST}]}, False),
+        ({"policies": [POLICY | {"definition": {"federation-upstream-pattern": LONG_LIST}}]}, True),
     ],
 )
 def test_a_plan_knows_what_release_1_2_would_misread(api: ApiDriver, wanted: Any, is_new: bool) -> None:
@@ -207,13 +217,26 @@ def test_a_plan_knows_what_release_1_2_would_misread(api: ApiDriver, wanted: Any
     assert (asyncio.run(plan.version()) > Behaviour.RELEASE_1_2) == is_new
 
 
+def test_what_is_left_out_on_purpose_does_not_fail_the_command(
+    api: ApiDriver, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    api("POST", "definitions", {"queues": [QUEUE]})
+    file, other = tmp_path / "d.json", QUEUE | {"arguments": {"x-max-length": 7}}
+    file.write_text(
+        json.dumps({"queues": [other], "global_parameters": [{"name": "cluster_name", "value": "a"}]})
+    )
+    by_command(api, file)
+    assert capsys.readouterr().err.count("left out: ") == 2
+
+
 def test_the_command_names_remarks_and_does_not_count_what_is_left_out(
     api: ApiDriver, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "d.json"
     unknown = QUEUE | {"name": "s", "arguments": {"x-queue-type": "jms"}}
     file.write_text(json.dumps({"queues": [QUEUE, unknown], "parameters": [SHOVEL], "other": [1]}), "utf-16")
-    by_command(api, file)
+    with pytest.raises(RequestError, match="correct or remove 1 object "):
+        by_command(api, file)
     out, err = capsys.readouterr()
     assert out == "imported: 1 queues, 1 parameters\n"
     assert [line.split(": ")[1:3] for line in io.StringIO(err)] == [

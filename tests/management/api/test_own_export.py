@@ -14,8 +14,8 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import JsonText
 from node.cli import split_definitions
-from node.cli.http_client import RequestError
 from node.config.settings import ConfigError
+from node.config.textfile import TextError
 from node.limits import ARGUMENT_VALUES_MAX, DESCRIPTION_SIZE_MAX, PARAMETER_DEPTH_MAX
 from node.management.api import request_body
 from node.management.api import server as api_server
@@ -168,7 +168,7 @@ def test_deep_file_is_refused_in_one_line(depth: int, tmp_path: Path) -> None:
     file.write_text('{"a":' * depth + "1" + "}" * depth)
     with pytest.raises(ConfigError, match=r"deep|recursion"):
         at_the_start(ApiDriver(), file)
-    with pytest.raises(RequestError, match="nested deeper than 100"):
+    with pytest.raises(TextError, match="nested deeper than 100"):
         by_command(ApiDriver(), file)
 
 

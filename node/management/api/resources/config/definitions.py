@@ -12,6 +12,7 @@ from node.management.api.request_body import NOT_JSON_REASON
 from node.management.api.resource import Resource
 from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
+from node.management.definitions.files import STAYS_TEXT
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan, ImportStep, Remark
 from node.management.effects.lockout import Account, find_lockout
@@ -120,7 +121,7 @@ async def _leave_out_protected(request: ApiRequest, plan: ImportPlan) -> None:
         if step.section.name != "users" or not is_protected(request, step.entity["name"]):
             return step
         plan.left_out.append(
-            Remark.on(step.section, step.entity, f"it is protected, and stays as it is: {REMEDY}")
+            Remark.on(step.section, step.entity, f"it is protected, and {STAYS_TEXT}: {REMEDY}")
         )
         return None
 
