@@ -12,6 +12,6 @@ test("each place and reason keeps its newest loss, and an exchange is not the qu
   assert.deepEqual(newestOfEachKind(losses, 2), losses);
 });
 
-test("a latency has two digits in the unit that fits", () => {
-  assert.deepEqual([0.2, 3.14, 184, 999, 2540, 61_000].map(latency), ["< 1 ms", "3.1 ms", "180 ms", "1 s", "2.5 s", "61 s"]);
+test("a latency is rounded down to three digits, in the unit that fits", () => {
+  assert.deepEqual([0.2, 3.14, 184, 999, 2540, 179_000].map(latency), ["< 1 ms", "3.14 ms", "184 ms", "999 ms", "2.54 s", "2.98 min"]);
 });

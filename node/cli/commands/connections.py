@@ -6,6 +6,7 @@ import time
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_list_command, add_name_completer
 from node.cli.http_client import RequestError
+from node.cli.latency import format_latency
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, format_count, print_line, print_note
 from node.cli.times import format_span
@@ -111,7 +112,7 @@ def _derived_columns(consumer: Item, queue: Item) -> Item:
         state = "waiting"
     elif state == "idle" and queue.get("held_by", "").endswith(("-rate", "-max-unacked")):
         state = "limited"
-    shown = {name: _format_duration(wait.get(name)) for name in ("p50_ms", "p99_ms")}
+    shown = {name: format_latency(wait.get(name)) for name in ("p50_ms", "p99_ms")}
     shown["oldest"] = _format_duration(consumer.get("oldest_unacked_ms"))
     return {"shown": shown | {"state": "STUCK" if state == "stuck" else state}}
 

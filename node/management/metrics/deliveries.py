@@ -9,7 +9,8 @@ from node.management.interfaces import HistogramMetric, Metric
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, series
 from node.management.stats.capacity import read_capacity
-from node.management.stats.deliveries import add_latencies, scan_consumers
+from node.management.stats.deliveries import scan_consumers
+from node.management.stats.percentiles import add_numbers
 from node.management.stats.time_series import Samples
 from node.management.view.node import NodeView
 from node.session.monitoring.latencies import (
@@ -74,7 +75,7 @@ async def totals(view: NodeView) -> list[Metric | HistogramMetric]:
     ]
     numbers: Sequence[int] = EMPTY_HISTOGRAMS
     for of_vhost in list(view.clients.counters.vhost_latencies.values()):
-        numbers = add_latencies([numbers, of_vhost.numbers])
+        numbers = add_numbers([numbers, of_vhost.numbers])
         await yield_if_due()
     for name, text, at in _HISTOGRAMS:
         histogram = Histogram(BOUNDS_MS)

@@ -6,7 +6,6 @@ from typing import Any, Final
 
 from node.management.partial_results import require_shards
 from node.management.queries import BATCH_ROWS_MAX, Queries
-from node.management.stats.deliveries import add_latencies
 from node.management.stats.local import (
     CloseConnection,
     CloseUserConnections,
@@ -16,11 +15,13 @@ from node.management.stats.local import (
     Traffic,
 )
 from node.management.stats.message_stats import add
+from node.management.stats.percentiles import add_latencies, estimate_fine
 from node.management.stats.replicas import ShardSamples
 from node.management.stats.shard_queries import ShardQuery, ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
 from node.session.clients.client import Row
 from node.session.monitoring.counters import TotalsAndRates
+from node.session.monitoring.latencies import Recent
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 TRAFFIC_CACHE_S: Final = 2.0
@@ -50,7 +51,7 @@ class ClusterTraffic:
         self.losses: dict[int, Sequence[int]] = {}
         self.stats: dict[int, Sequence[Any]] = {}
         self.capacities: dict[int, float] = {}
-        self._latencies: dict[int, list[Sequence[int]]] = {}  # by uid, of each node that has any
+        self._latencies: dict[int, list[Recent]] = {}  # by uid, of each node that has any
         # By each node that has counted something.
         self._node_counters: dict[tuple[str, Any], list[TotalsAndRates]] = {}
 
@@ -68,8 +69,10 @@ class ClusterTraffic:
                 self.grown[name] = value
             elif kind == "capacity":
                 self.capacities[name] = value
+            elif kind == "fine latencies":
+                self._latencies.setdefault(name, []).append((tuple(value[0]), tuple(value[1])))
             elif kind == "latencies":
-                self._latencies.setdefault(name, []).append(value)
+                self._latencies.setdefault(name, []).append(estimate_fine(value))
             else:
                 self._node_counters.setdefault(key_of(kind, name), []).append(value)
 
@@ -80,7 +83,7 @@ class ClusterTraffic:
     def queue(self, uid: int) -> TotalsAndRates:
         return add(self._node_counters.get(("queue", uid), []))
 
-    def latencies(self, uid: int) -> Sequence[int] | None:
+    def latencies(self, uid: int) -> Recent | None:
         """The recent ones of a queue, if it has any."""
         parts = self._latencies.get(uid)
         return None if parts is None else parts[0] if len(parts) == 1 else add_latencies(parts)
@@ -141,12 +144,12 @@ class ClusterStats:
             queues: the uids of those whose counters are needed; None: all. With any, the result may lack all else.
         """
         if queues:
-            return await self._query_traffic(Traffic(list(queues), is_only_queues=True))
+            return await self._query_traffic(Traffic(list(queues), is_only_queues=True, is_fine=True))
         has_queues = queues is None
         now_s = asyncio.get_running_loop().time()
         cached = self._traffic_cache.get(has_queues)
         if cached is None or now_s >= cached[0]:
-            task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [])))
+            task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [], is_fine=True)))
             cached = self._traffic_cache[has_queues] = (now_s + TRAFFIC_CACHE_S, task)
             asyncio.get_running_loop().call_later(
                 TRAFFIC_CACHE_S, self._traffic_cache.pop, has_queues, None

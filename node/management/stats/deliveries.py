@@ -3,17 +3,17 @@
 A node may have 100,000 consumers, and a row takes far longer than a state. So it chooses before it makes rows.
 """
 
-from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from bisect import insort
+from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
-from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from node.management.name_search import matches_search
+from node.management.stats.percentiles import add_latencies
 from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import ClientConsumer
-from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, EMPTY_HISTOGRAMS, IN_QUEUE, SUM_INDEX
+from node.session.monitoring.latencies import coarse_numbers
 from node.session.monitoring.stats import STATES, STUCK, client_name_of, state_of
 
 SCAN_BATCH: Final = 20
@@ -21,8 +21,6 @@ SCAN_BATCH: Final = 20
 WORST_LISTED_MAX: Final = 5
 """Of stuck consumers and of waits, in the overview."""
 LONG_WAIT_MS: Final = 1_000
-LATENCY_PHASES: Final = {"time_in_queue": IN_QUEUE, "time_at_consumer": AT_CONSUMER}
-PERCENTILES: Final = (50, 90, 99)
 
 ConsumerRowMaker = Callable[[ClientSession, ClientConsumer], Row | None]
 """The complete row of a consumer. None: it has gone, or is not listed."""
@@ -137,7 +135,10 @@ def searchable_names(consumer: Row) -> tuple[str | None, ...]:
 def summarize(
     view: NodeView, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
-    """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits."""
+    """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits.
+
+    The latencies are in coarse buckets for a node of 1.2.0, and at the end of the row in fine ones.
+    """
     worst: list[tuple[int, int, ConsumerSample]] = []
     count, is_visible = 0, _visibility_filter(choice, name_of)
     for batch in scan_consumers(view, with_idle=False):
@@ -148,10 +149,11 @@ def summarize(
                 del worst[WORST_LISTED_MAX:]
         yield None
     counters, now_ms = view.clients.counters, view.stopwatch_ms()
-    recent: Sequence[int] = EMPTY_HISTOGRAMS
+    recent = add_latencies([])
     wholes = {counters.vhost_latencies.get(vhost) for vhost in choice.vhosts}
     for whole in filter(None, wholes):
-        recent = add_latencies([recent, whole.recent(now_ms) or EMPTY_HISTOGRAMS])
+        if more := whole.recent(now_ms):
+            recent = add_latencies([recent, more])
         yield None
     longest: list[tuple[float, int]] = []
     queues = list(counters.queue_latencies.items())
@@ -162,30 +164,12 @@ def summarize(
                 del longest[WORST_LISTED_MAX:]
         yield None
     rows = [row for *_, seen in worst if (row := describe(seen.session, seen.consumer))]
-    yield [view.node_name, count, rows, recent, [uid for _, uid in longest]]
+    yield [view.node_name, count, rows, coarse_numbers(recent), [uid for _, uid in longest], recent]
 
 
-def add_latencies(parts: Iterable[Sequence[int]]) -> Sequence[int]:
-    return list(map(sum, zip(EMPTY_HISTOGRAMS, *parts, strict=True)))
-
-
-def show_latencies(numbers: Sequence[int] | None) -> dict[str, Any]:
-    """The count, the mean and some percentiles of each half; None for one that has counted nothing."""
-    return {
-        name: numbers and _show_latency_phase(numbers[at : at + SUM_INDEX], numbers[at + SUM_INDEX])
-        for name, at in LATENCY_PHASES.items()
-    }
-
-
-def _show_latency_phase(counts: Sequence[int], total_ms: int) -> dict[str, float] | None:
-    """A percentile is interpolated within its bucket, as Prometheus does."""
-    below = list(accumulate(counts))
-    if not below[-1]:
-        return None
-    shown = {"count": below[-1], "mean_ms": round(total_ms / below[-1], 1)}
-    for percent in PERCENTILES:
-        rank = below[-1] * percent / 100
-        at = bisect_left(below, rank)
-        low_ms, high_ms = BOUNDS_MS[at - 1] if at else 0, BOUNDS_MS[min(at, len(BOUNDS_MS) - 1)]
-        shown[f"p{percent}_ms"] = round(high_ms - (high_ms - low_ms) * (below[at] - rank) / counts[at], 1)
-    return shown
+def worst_stuck(summaries: Sequence[Sequence[Any]]) -> dict[str, Any]:
+    """From each node's row of `summarize`: how many consumers are stuck, and those that have been so for longest."""
+    stuck = sorted(
+        [row for each in summaries for row in each[2]], key=lambda row: -row["without_progress_ms"]
+    )
+    return {"count": sum([each[1] for each in summaries]), "worst": stuck[:WORST_LISTED_MAX]}

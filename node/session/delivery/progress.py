@@ -13,15 +13,15 @@ from typing import Final
 from node.broker.effects import Slice
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import RATE_MS_MIN, SAMPLE_MS, NodeCounters
-from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, Latencies, pack_times
+from node.session.monitoring.latencies import Latencies, pack_times
 
 IDLE_MS: Final = 10_000
 """A consumer that has held nothing for so long is idle."""
 _NEVER_ACTIVE_MS: Final = -IDLE_MS
 JOB_RETENTION_RATIO: Final = 10
 """A long job is remembered for so many times its length."""
-BATCHES_MAX: Final = 256
-MERGE_AGE_RATIO: Final = 8
+BATCHES_MAX: Final = 2048
+MERGE_AGE_RATIO: Final = 50
 """When there are `BATCHES_MAX` batches, those become one whose ages differ by less than one part in so many."""
 
 FIRST_ID, END_ID, UNSETTLED, SENT_MS = range(4)
@@ -96,11 +96,9 @@ class AckProgress:
         if latencies is None:
             latencies = self._latencies = self._stopwatch.latencies_of(uid)
         if waits:
-            latencies.add(waits, now_ms)
+            latencies.add_waits(waits, now_ms)
         elif due_ms and not redelivery:
-            latencies.add(
-                pack_times(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count), now_ms
-            )
+            latencies.add_waits(pack_times(now_ms - self._stopwatch.clock.ahead_ms - due_ms, count), now_ms)
         if not batches:
             if now_ms - self.active_ms >= IDLE_MS:
                 self.requeuing_since_ms = self.held_ms = 0
@@ -131,7 +129,7 @@ class AckProgress:
         if first_id == start and last_id + 1 == end == start + count:
             del batches[0]
             self.held_ms = now_ms - sent_ms
-            latencies.add(pack_times(AT_CONSUMER, self.held_ms, count), now_ms)
+            latencies.add_holds(pack_times(self.held_ms, count), now_ms)
             at, is_last = 0, True
         else:
             at = 0 if first_id < end else bisect_right(batches, first_id, key=_END_ID)
@@ -145,7 +143,7 @@ class AckProgress:
                 break
             count += part
             self.held_ms = now_ms - sent_ms
-            latencies.add(pack_times(AT_CONSUMER, now_ms - sent_ms, part), now_ms)
+            latencies.add_holds(pack_times(now_ms - sent_ms, part), now_ms)
             if part >= unsettled:
                 del batches[at]
             else:
@@ -170,7 +168,7 @@ class AckProgress:
 
     @property
     def held_since_ms(self) -> int | None:
-        """When its oldest unsettled message was sent. With many unsettled runs, it may be a little earlier."""
+        """When its oldest unsettled message was sent. With many unsettled runs, it may be a little later."""
         return self.batches[0][SENT_MS] if self.batches else None
 
     @property
@@ -190,13 +188,17 @@ class AckProgress:
         return (self._settled_count - before) * 1000 / max(now_ms - since_ms, RATE_MS_MIN)
 
     def _merge_old_batches(self, now_ms: int) -> None:
-        """The ages that stay differ by a fixed factor at least, so those of a year are fewer than `BATCHES_MAX`."""
-        kept = self.batches[:1]
-        for batch in self.batches[1:]:
-            last = kept[-1]
-            if (batch[SENT_MS] - last[SENT_MS]) * MERGE_AGE_RATIO > now_ms - batch[SENT_MS]:
+        """A merged batch has the time of its newest part, so that no message counts as held for longer than it was.
+
+        All its parts were sent after the batch before it. The age of every second batch that stays falls by a fixed
+        factor at least, so those of a month are fewer than `BATCHES_MAX`.
+        """
+        kept = self.batches[:2]
+        for batch in self.batches[2:]:
+            before, last = kept[-2:]
+            if (batch[SENT_MS] - before[SENT_MS]) * MERGE_AGE_RATIO > now_ms - batch[SENT_MS]:
                 kept.append(batch)
             else:
-                last[END_ID] = batch[END_ID]
+                last[END_ID], last[SENT_MS] = batch[END_ID], batch[SENT_MS]
                 last[UNSETTLED] += batch[UNSETTLED]
         self.batches = kept

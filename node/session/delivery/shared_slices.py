@@ -9,7 +9,7 @@ from node.errors import InternalError
 from node.message import codec
 from node.message.content_header import DEDUP_ID_HEADER
 from node.session.delivery.locator import Locator
-from node.session.monitoring.latencies import IN_QUEUE, pack_times
+from node.session.monitoring.latencies import pack_times
 
 JOINED_BYTES_MAX: Final = 256 << 10
 """More is written slice by slice, as far as the budgets for output allow."""
@@ -63,7 +63,7 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
             by_due[due_ms] = by_due[due_ms] + count if due_ms in by_due else count
     waits = 0
     for due_ms in by_due:  # noqa: PLC0206 - it saves a call
-        waits += pack_times(IN_QUEUE, cluster_ms - due_ms, by_due[due_ms])
+        waits += pack_times(cluster_ms - due_ms, by_due[due_ms])
     return SharedRecords(b"".join(records), taken, total, waits)
 
 
@@ -71,7 +71,7 @@ class SharedRecords:
     """The records of several slices, joined. They hold only for the turn in which they were read, as the leases do.
 
     Args:
-        waits: their times in the queue, as `Latencies.add` takes them.
+        waits: their times in the queue, as `Latencies.add_waits` takes them.
     """
 
     __slots__ = ("_decoded", "count", "data", "has_ids", "slices", "waits")

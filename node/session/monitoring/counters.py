@@ -310,7 +310,7 @@ class NodeCounters:
             if (traffic := self.vhosts.pop(name, None)) is not None:
                 self.vhost("").absorb(traffic)
             if (latencies := self.vhost_latencies.pop(name, None)) is not None:
-                self.vhost_latencies[""].packed += latencies.packed
+                self.vhost_latencies[""].absorb(latencies)
         for key in [key for key in self._traffic_by_label if key[1] in names]:
             del self._traffic_by_label[key]
 

@@ -35,12 +35,15 @@ export function duration(ms: number): string {
   return seconds(count(Math.floor(s)));
 }
 
-/** A duration that can be far below a second, to two digits. */
+/** A duration that can be far below a second, to three digits. It is rounded down, so a percentile stays below the maximum. */
 export function latency(ms: number): string {
-  const { milliseconds, seconds } = t.value.durations;
-  const digits = (value: number) => value.toLocaleString(language.value, { maximumSignificantDigits: 2 });
+  const { days, hours, minutes, seconds, milliseconds } = t.value.durations;
+  const digits = (value: number) => value.toLocaleString(language.value, { maximumSignificantDigits: 3, roundingMode: "floor" });
   if (ms < 1) return `< ${milliseconds("1")}`;
-  return ms < 995 ? milliseconds(digits(ms)) : ms < 10_000 ? seconds(digits(ms / 1000)) : duration(ms);
+  if (ms >= 172_800_000) return days(digits(ms / 86_400_000));
+  if (ms >= 7_200_000) return hours(digits(ms / 3_600_000));
+  if (ms >= 120_000) return minutes(digits(ms / 60_000));
+  return ms >= 1000 ? seconds(digits(ms / 1000)) : milliseconds(digits(ms));
 }
 
 /** Date and time, local or in UTC as the user prefers. */

@@ -180,11 +180,11 @@ def test_recent_times_are_those_of_two_periods() -> None:
     whole = Latencies()
     own = Latencies(whole)
     for period in range(3):
-        own.add(pack_times(IN_QUEUE, 10**period, 1), period * PERIOD_MS)
+        own.add_waits(pack_times(10**period, 1), period * PERIOD_MS)
     for each in (own, whole):
         assert each.mean_wait_ms(3 * PERIOD_MS - 1) == 55
     assert (own.mean_wait_ms(3 * PERIOD_MS), whole.recent(4 * PERIOD_MS)) == (100, None)
-    own.add(pack_times(IN_QUEUE, 7, 1), 9 * PERIOD_MS)
+    own.add_waits(pack_times(7, 1), 9 * PERIOD_MS)
     assert whole.mean_wait_ms(9 * PERIOD_MS) == 7
 
 
@@ -204,7 +204,7 @@ def test_batches_stay_few_and_counts_true_however_many_messages_are_held() -> No
     progress.settled(1, 1)
     (settled, total_ms), true_ms = scene.counted(AT_CONSUMER), sum(range(10, end_ms + 1, 10))
     assert (settled, progress.batches) == (count, [])
-    assert true_ms <= total_ms < 1.1 * true_ms
+    assert 0.98 * true_ms < total_ms <= true_ms
 
 
 def test_consumer_goes_from_idle_over_slow_to_stuck_and_back() -> None:

@@ -83,12 +83,8 @@ def test_overview_names_the_stuck_and_the_longest_waits_to_those_who_may_see_the
     stuck = overview["stuck_consumers"]
     assert (stuck["count"], _tags(stuck["worst"]), stuck["unanswered_nodes"]) == (1, ["z-stuck"], [])
     wait = api("GET", "queues/%2F/m-slow").json["time_in_queue"]
-    assert (wait["count"], wait["mean_ms"], wait["p50_ms"] <= 1, 2_000 < wait["p99_ms"] <= 5_000) == (
-        2,
-        1_500,
-        1,
-        1,
-    )
+    assert (wait["count"], wait["mean_ms"], wait["p50_ms"]) == (2, 1_500, 0)
+    assert 2_700 < wait["p99_ms"] <= 3_000
     assert overview["longest_waits"] == [{"vhost": "/", "name": "m-slow", "time_in_queue": wait}]
     assert (overview["time_in_queue"]["count"], overview["time_at_consumer"]["count"]) == (4, 2)
     assert api("GET", "overview", user="ann").json["stuck_consumers"]["count"] == 0
@@ -164,10 +160,10 @@ def test_command_puts_the_stuck_one_first_and_says_why(
     printed = capsys.readouterr()
     header, *lines = printed.out.splitlines()
     assert [" ".join(line[header.index("STATE") :].split()) for line in lines] == [
-        "STUCK - 1 63 s 0.0 0 ms 1 ms",
+        "STUCK - 1 63 s 0.0 0 ms 0 ms",
         "paused - 0 - 0.0 - -",
-        "healthy - 0 - 1.0 0 ms 1 ms",
-        "slow - 1 0 ms 0.3 1 ms 5 s",
+        "healthy - 0 - 1.0 0 ms 0 ms",
+        "slow - 1 0 ms 0.3 0 ms 2.87 s",
     ]
     assert printed.err.startswith(
         "warren: stuck: the client at 127.0.0.1:0 holds 1 message of queue z-stuck, and has acknowledged nothing for "

@@ -18,9 +18,10 @@ from node.management.api.resources.topology.queues import (
 )
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.deliveries import LONG_WAIT_MS, WORST_LISTED_MAX, add_latencies, show_latencies
+from node.management.stats.deliveries import LONG_WAIT_MS, WORST_LISTED_MAX, worst_stuck
 from node.management.stats.local import DeliverySummary
 from node.management.stats.message_stats import churn_rates, message_stats
+from node.management.stats.percentiles import add_latencies, estimate_fine, show_latencies
 from node.management.stats.queue_reader import add_lengths
 from node.management.stats.time_series import RETENTION
 
@@ -119,14 +120,13 @@ async def show_deliveries(request: ApiRequest) -> dict[str, Any]:
     It covers what the caller may see.
     """
     rows = (await request.node.queries.ask_all(DeliverySummary(visibility_filter(request)))).rows
-    nodes, counts, worst, recent, uids = zip(*[row[:5] for row in rows], strict=True)
-    stuck = sorted([row for each in worst for row in each], key=lambda row: -row["without_progress_ms"])
+    nodes, _, _, _, uids = zip(*[row[:5] for row in rows], strict=True)
+    recent = [row[5] if len(row) > 5 else estimate_fine(row[3]) for row in rows]
     return {
         **show_latencies(add_latencies(recent)),
         "longest_waits": await _longest_waits(request, sorted({uid for each in uids for uid in each})),
         "stuck_consumers": {
-            "count": sum(counts),
-            "worst": stuck[:WORST_LISTED_MAX],
+            **worst_stuck(rows),
             "unanswered_nodes": sorted(set(request.view.names.values()).difference(nodes)),
         },
     }

@@ -26,8 +26,8 @@ from node.management.api.resources.topology.queue_filters import (
 )
 from node.management.api.responses.json_writer import EncodedRow, dump
 from node.management.queries import read_row
-from node.management.stats.deliveries import LATENCY_PHASES, show_latencies
 from node.management.stats.message_stats import message_stats
+from node.management.stats.percentiles import LATENCY_PHASES, show_latencies
 from node.management.stats.queue_reader import (
     Lengths,
     QueueStatsReader,
@@ -135,7 +135,7 @@ class QueueRows:
                 record,
                 stats,
             ),
-            share(tuple(latencies or ()), show_latencies, latencies),
+            share(latencies or (), show_latencies, latencies),
             *([share(stats.held_by, _show_held_by, stats.held_by)] if stats and stats.held_by else ()),
             *([share(None, show_waiting, record, waiting)] if waiting else ()),
             *([share(stats.total, _show_total, stats.total)] if stats else ()),

@@ -57,8 +57,8 @@ from node.management.effects.settings import show_hidden_policies, show_settings
 from node.management.partial_results import check_shards_reachable
 from node.management.queue_order import first_queues
 from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.deliveries import LATENCY_PHASES
 from node.management.stats.message_stats import counter_getter
+from node.management.stats.percentiles import LATENCY_PHASES
 from node.management.stats.queue_reader import (
     Lengths,
     QueueStatsReader,
