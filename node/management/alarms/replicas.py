@@ -67,7 +67,7 @@ def check_overdue_repairs(context: AlarmContext) -> Iterator[Finding]:
         if all(one.awaits_rebuild for one in overdue):
             remedy = (
                 "this node rebuilds its replica once the others have a majority and the state without it: "
-                "start any nodes that are down; if that does not help, see docs/operations/recovery.md"
+                "start any nodes that are down; if that does not help, see Disaster recovery in the manual"
             )
         elif any(one.awaits_room for one in overdue):
             remedy = "its disk has no room for a rebuild: add space, or replace the node"
@@ -83,7 +83,7 @@ def _intact_copy_remedy(context: AlarmContext, unheard: Sequence[int]) -> str:
         # Their snapshots wait for these very messages.
         return (
             f"only the former data of {names} may have intact copies: put it back "
-            "(docs/operations/recovery.md), or give the messages up by deleting their queues"
+            "(see Disaster recovery in the manual), or give the messages up by deleting their queues"
         )
     remedy = outage.remedy() if set(unheard).intersection(outage.down) else "repair the network"
     return f"intact copies may be on {names}: {remedy}"
