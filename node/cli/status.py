@@ -11,7 +11,7 @@ from node.cli.contexts import Context
 from node.cli.http_client import Request, RequestError, Target, Unavailable, send_request
 from node.cli.waiting import send_and_wait
 lazy from node.cli.status_summary import summarize_status
-lazy from node.cli.status_tables import render
+lazy from node.cli.status_tables import render, render_for_terminal
 
 TIMEOUT_S = 10.0
 
@@ -34,7 +34,7 @@ def add_status(commands: Commands) -> None:
 def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> int:
     """Print the status as one node sees it. `url`: see `locate`."""
     given, is_summary = locate(url), sys.stdout.isatty() and not (as_json or has_all)
-    path = "/status?peer_alarms=true" if is_summary else "/status"
+    path = "/status?peer_alarms=true" if sys.stdout.isatty() and not as_json else "/status"
     try:
         status = fetch(given or ApiClient(None).target, path, timeout_s=TIMEOUT_S, is_patient=True)
     except Unavailable as error:
@@ -48,7 +48,7 @@ def run_status(url: str | Context | None, *, as_json: bool, has_all: bool) -> in
 def _format(status: Json, *, is_summary: bool) -> str:
     if is_summary:
         return summarize_status(status)
-    return render(status)
+    return render_for_terminal(status) if sys.stdout.isatty() else render(status)
 
 
 def fetch(url: str | Target, path: str, *, timeout_s: float, is_patient: bool = False) -> Json:

@@ -4,12 +4,14 @@ import time
 from typing import Final
 
 from cluster.roster import node_name_of
+from node import __version__
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.moves import describe_move
 from node.cli.output import Item, format_count, shorten, table, terminal_columns, wrap
 from node.cli.scrub_report import describe_scrub
 from node.cli.standby_report import problems as standby_problems
 from node.cli.standby_report import role_line
+from node.cli.status_attention import describe_attention
 from node.cli.status_tables import describe_state
 from node.cli.times import format_span
 from node.cli.upgrade_report import describe_upgrade, is_under_way
@@ -23,9 +25,8 @@ def summarize_status(status: Item) -> str:
     site = status["standby"] or {}
     is_standby = site.get("role") == "standby"  # it has no members, shards or queues
     warnings = [f"Warning {each['name']}: {each['text']}" for each in status["warnings"]]
-    problems = _problems(status, is_standby=is_standby)
     sections = [
-        [wrap(each) for each in problems or [_all_is_well(status, is_standby=is_standby)]],
+        [wrap(each) for each in _verdict(status, is_standby=is_standby)],
         [wrap(each) for each in warnings],
         [wrap(each) for each in _facts(status, site)],
         [wrap(each) for each in describe_upgrade(status["upgrade"])] if is_under_way(status) else [],
@@ -36,13 +37,29 @@ def summarize_status(status: Item) -> str:
     return "\n\n".join("\n".join(lines) for lines in sections if lines)
 
 
-def _all_is_well(status: Item, *, is_standby: bool) -> str:
+def _verdict(status: Item, *, is_standby: bool) -> list[str]:
+    """What is wrong with the nodes, and then with the traffic. An upgrade waits for the words about the nodes."""
+    traffic = list(describe_attention(status))
+    if problems := _problems(status, is_standby=is_standby):
+        return problems + traffic
+    health = _describe_health(status, is_standby=is_standby)
+    if traffic:
+        return [*traffic, f"Otherwise, {health}."]
+    if "attention" in status or is_standby or status["version"] == __version__:
+        return [f"All is well: {health}."]
+    return [
+        f"As for the nodes, {health}.",
+        f"The release of {status['node']} does not report stuck consumers or losses here.",
+    ]
+
+
+def _describe_health(status: Item, *, is_standby: bool) -> str:
     """A standby, or a node that still waits for its cluster, does not ask the others for their alarms."""
     count = len(status["members"])
     if count > 1 and "peer_alarms" in status:
-        return f"All is well: all {count} nodes are up, and none reports an alarm."
+        return f"all {count} nodes are up, and none reports an alarm"
     nodes = "" if is_standby or count == 1 else f"all {count} nodes are up, and "
-    return f"All is well: {nodes}{status['node']} reports no alarm."
+    return f"{nodes}{status['node']} reports no alarm"
 
 
 def _problems(status: Item, *, is_standby: bool) -> list[str]:

@@ -4,9 +4,10 @@ from collections.abc import Iterable, Sequence
 from typing import cast
 
 from node.cli.mild_alarms import MILD_ALARMS
-from node.cli.output import Item, printable, table
+from node.cli.output import Item, display_width, printable, table, terminal_columns, wrap
 from node.cli.scrub_report import describe_scrub
 from node.cli.standby_report import role_line
+from node.cli.status_attention import describe_attention
 from node.cli.upgrade_report import describe_upgrade, is_under_way
 
 QUEUES_SHOWN_MAX = 50
@@ -14,6 +15,13 @@ MEMORY_HOLDERS_SHOWN_MAX = 5
 HOLDER_BYTES_MIN = 1 << 20
 AGE_SHOWN_S_MIN = 10
 QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "dead_letters", "consumers")
+
+
+def render_for_terminal(status: Item) -> str:
+    """The same with the problems of the traffic, and with long sentences wrapped. A table fits by itself."""
+    lines = [*render(status).splitlines(), *describe_attention(status)]
+    columns = terminal_columns()
+    return "\n".join(line if display_width(line) <= columns else wrap(line, indent=4) for line in lines)
 
 
 def render(status: Item) -> str:

@@ -5,6 +5,7 @@ from typing import Any
 
 import pytest
 
+from node import __version__
 from node.cli.output import wrap
 from node.cli.queue_summary import summarize_queue
 from node.cli.status_summary import summarize_status
@@ -16,7 +17,7 @@ __all__ = ["peer"]
 
 MEMBER = {"name": "n1", "is_up": True, "address": "a:1", "state": "active", "note": "", "processes": []}
 STATUS: dict[str, Any] = {
-    "node": "n1", "cluster": "shop", "version": "1", "is_ready": True, "connections": 1, "uptime_s": 9,
+    "node": "n1", "cluster": "shop", "version": __version__, "is_ready": True, "connections": 1, "uptime_s": 9,
     "members": [MEMBER], "shards": [{"leader": "n1"}], "alarms": [],
     "queues": [], "queue_count": 0,
     "failures_tolerated": 0, "moves": [], "warnings": [], "standby": None, "scrub": None,

@@ -20,6 +20,7 @@ from node.management.alarms.privacy import with_visible_alarms
 from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
 from node.management.api.server import LIFT_TIME_LIMIT_KEY, Api
+from node.management.attention import collect_attention
 from node.management.http import malformed_requests
 from node.management.http.access import CLUSTER_SIZE_PATH, AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
@@ -382,6 +383,7 @@ class _StatusHandlers:
         body = {**with_visible_alarms(status.row(), vhosts), "queues": rows}
         if (managed := self._managed) is not None and request.query.get("peer_alarms") == "true":
             body["peer_alarms"] = await collect_peer_alarms(managed.queries, managed.view.node_name, vhosts)
+            body["attention"] = await collect_attention(managed, vhosts)
         return web.Response(body=await encode_json(body), content_type="application/json", charset="utf-8")
 
     async def live(self, _request: web.Request) -> web.Response:
