@@ -81,9 +81,7 @@ def check_leaders(context: AlarmContext) -> Iterator[Finding]:
     silent = health.silent_peers()
     by_absent: dict[str, list[int]] = {}
     for gid, group in context.view.cluster.groups.items():
-        # A replica that is still being copied serves no client, but may well know the leader.
-        replica = context.view.cluster.replicas.get(gid)
-        has_leader = group.leader or (replica is not None and replica.leader)
+        has_leader = context.view.cluster.leader_of(gid)
         if not has_leader and context.now_ms - context.onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
             down = [each for each in group.configuration.voters if each in silent]
             by_absent.setdefault(context.list_nodes(down) or "none", []).append(gid)

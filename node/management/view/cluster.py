@@ -43,7 +43,7 @@ class ClusterView:
         placements, handles = self.roster.placements, self._host.handles.values()
         votes = Counter([node for handle in handles for node in handle.configuration.voters])
         votes_wanted = Counter([node for placement in placements for node in placement.voters])
-        leads = Counter([handle.leader for handle in handles])
+        leads = Counter(map(self.leader_of, self.groups))
         leads_wanted = Counter([placement.leader for placement in placements])
         moves = Moves(self._membership, self._detector, self._host.handles)
         return fold_members(
@@ -73,11 +73,17 @@ class ClusterView:
     def moves(self) -> list[Move]:
         return Moves(self._membership, self._detector, self._host.handles).in_flight()
 
+    def leader_of(self, group: int) -> int:
+        """0: this node knows none. A voter that is still being copied knows it only through its replica."""
+        replica = self.replicas.get(group)
+        return self.groups[group].leader or (replica.leader if replica is not None else 0)
+
     def shard_status(self, group: int, *, queues: int, log_bytes: Callable[[int], int]) -> ShardStatus:
         handle, names = self._host.handles[group], self._membership.names
+        leader = self.leader_of(group)
         return ShardStatus(
             group=handle.id,
-            leader=node_name_of(names[handle.leader]) if handle.leader in names else None,
+            leader=node_name_of(names[leader]) if leader in names else None,
             term=handle.term,
             commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
             applied=handle.applied,
@@ -102,7 +108,7 @@ class ClusterView:
 
     def _replica_status(self, handle: Handle, member: int) -> ReplicaStatus:
         name, is_up = self._membership.names[member], self._is_up(member)
-        if member == handle.leader:
+        if member == self.leader_of(handle.id):
             return ReplicaStatus(name, "leader", 0, is_up)
         lag, own = None, self._host.groups.get(handle.id)
         if isinstance(handle, Group) and handle.raft.is_leader:

@@ -114,7 +114,7 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
         view = request.view
         vhosts = request.selected_vhosts()
         pattern = await asyncio.to_thread(automaton_of, request.path.get("pattern", ""))
-        groups = {gid for gid, handle in view.cluster.groups.items() if not handle.leader} - {METADATA_GROUP}
+        groups = {gid for gid in view.cluster.groups if not view.cluster.leader_of(gid)} - {METADATA_GROUP}
         records = (
             chain.from_iterable([view.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
         )
