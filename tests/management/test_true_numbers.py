@@ -1,5 +1,7 @@
 """For random traffic, the numbers that the page reads and the commands print agree with the books of the clients."""
 
+import asyncio
+import json
 import math
 import random
 import re
@@ -13,6 +15,8 @@ import pytest
 
 from node.cli.api_client import ApiClient
 from node.cli.main import main
+from node.cli.status_summary import summarize_status
+from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.test_percentiles import UNITS_MS
@@ -169,6 +173,7 @@ def test_each_number_agrees_with_what_was_sent(
     check_totals(traffic)
     check_queues(traffic)
     check_clients(traffic)
+    check_status(traffic)
     monkeypatch.setattr(
         ApiClient, "get", lambda _, path, **query: traffic.api("GET", f"{path}?{urlencode(query)}").json
     )
@@ -216,6 +221,16 @@ def check_clients(traffic: Traffic) -> None:
         )
 
 
+def check_status(traffic: Traffic) -> None:
+    summary = summarize_status(json.loads(asyncio.run(traffic.api.read("/status?peer_alarms=true"))))
+    for name, books in traffic.books.items():
+        numbers = f"{len(books.ready)} +{len(books.unacked)} +{books.is_consuming:d}"
+        assert re.search(f"(?m)^{name} +/ +{numbers}$", summary)
+    lost = re.search(r"Lost: (\d+) message", summary)
+    assert (int(lost[1]) if lost else 0) == sum(each.counts["lost"] for each in traffic.books.values())
+    assert f"has {len(QUEUES)} connections" in summary
+
+
 def check_commands(traffic: Traffic, capsys: pytest.CaptureFixture[str]) -> None:
     def rows_of(command: str) -> list[dict[str, str]]:
         assert main([command]) == 0
@@ -242,3 +257,25 @@ def check_commands(traffic: Traffic, capsys: pytest.CaptureFixture[str]) -> None
             for percent in (50, 99):
                 number, unit = row[f"WAIT P{percent}"].split()
                 assert_percentile(float(number) * UNITS_MS[unit], waits, percent)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_rates_of_steady_traffic_are_within_a_tenth(seed: int) -> None:
+    rng, api = random.Random(seed), ApiDriver()
+    api.use_real_status()
+    client, sent = api.connect(), rng.randint(3, 9)
+    taken = rng.randint(1, sent - 1)
+    client.send(1, m.QueueDeclare(queue="q", durable=True))
+    for _ in range(100):
+        client.publish("q", *[b"job"] * sent)
+        client.send(1, *[m.BasicGet(queue="q", no_ack=True)] * taken)
+        api.alone.wait(4)
+        if api.alone.now_ms % 5_000 == 0:
+            asyncio.run(sample(api.here, api.alone.now_ms // 1_000))
+    overview, queue = api("GET", "overview").json, api("GET", "queues/%2F/q").json
+    for row, lengths in ((overview, overview["queue_totals"]), (queue, queue)):
+        stats = row["message_stats"]
+        shown = [stats["publish_details"], stats["deliver_get_details"], lengths["messages_ready_details"]]
+        assert [each["rate"] for each in shown] == pytest.approx(
+            [5 * sent, 5 * taken, 5 * (sent - taken)], rel=0.1
+        )
