@@ -54,10 +54,12 @@ COMPLETIONS = {
     "browse QUEUE --known-as ID": "browse backlog --known-as 7",
     "COMMAND --help": "queues --help",
     "completion bash": "completion bash",
+    "consumers": "consumers",
     "logs": "logs",
     "queues": "queues",
     "status --all": "status --all",
     "top": "top",
+    "trace": "trace",
 }
 """For a command of `READS`, the line that a test runs: that command, with what its text leaves open."""
 

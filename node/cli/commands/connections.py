@@ -6,10 +6,10 @@ import time
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_list_command, add_name_completer
 from node.cli.http_client import RequestError
-from node.cli.latency import format_latency
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, format_count, print_line, print_note
 from node.cli.times import format_span
+lazy from node.cli.latency import format_latency
 
 _CONNECTION_COLUMNS = {
     "CONNECTION": "name",
