@@ -86,14 +86,14 @@ class Outage:
         if blank and not (self.down or full) and all(map(self._has_no_spare_voter, self.stopped)):
             return (
                 f"no majority can refill the damaged or lost replicas of {', '.join(self._names(blank))}: "
-                "put their data back or restore a backup (docs/operations/recovery.md), or go on with what is left: "
-                "`warren recover` names the queues, and asks before it acts"
+                "put their data back or restore a backup (see Disaster recovery in the manual), "
+                "or go on with what is left: `warren recover` names the queues, and asks before it acts"
             )
         if any(self._is_stopped_by(gid, blank) for gid in self.stopped):
             # A node does not report which groups it lacks. After rebuilds, each group may still have a majority.
             return (
                 "wait as long as the alarms `healing` count fewer and fewer groups; if they do not, "
-                f"put the lost data of {', '.join(self._names(blank))} back (docs/operations/recovery.md); "
+                f"put the lost data of {', '.join(self._names(blank))} back (see Disaster recovery in the manual); "
                 f"only if it is lost for good, {self._recover_advice([*self.down, *blank])}"
             )
         steps = [f"make room on the disk of {', '.join(self._names(full))}"] if full else []
@@ -109,7 +109,10 @@ class Outage:
 
     def _recover_advice(self, lost: Iterable[int]) -> str:
         if not self._has_majority:
-            return "follow docs/operations/recovery.md; ask the others first: they may be serving without this node"
+            return (
+                "follow Disaster recovery in the manual; "
+                "ask the others first: they may be serving without this node"
+            )
         return f"run `warren recover --lost {','.join(self._names(lost))}`, which can lose confirmed messages"
 
     def _replace(self) -> str:

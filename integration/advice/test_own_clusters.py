@@ -71,7 +71,7 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     third.kill()
     alarm = operator.await_alarm("no_majority", having="start n2, n3")
     assert "majority" in operator.follow(operator.fail("replicas 2"), "status", succeeds=None)
-    assert "docs/operations/recovery.md" in alarm
+    assert "Disaster recovery in the manual" in alarm
     operator.run("recover --lost n2,n3 --yes")
     operator.await_end("no_majority")
     operator.follow(operator.await_alarm("few_replicas"), "replicas")

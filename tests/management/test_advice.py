@@ -166,7 +166,7 @@ def test_move_of_a_queue_waits_for_a_node() -> None:
 
 
 def follow_manual(watched: Watched, text: str) -> None:
-    assert "docs/operations/recovery.md" in text
+    assert "Disaster recovery in the manual" in text
     recover(watched.cluster, 1, *[f"n{node}" for node in named_after("start", text)])
 
 
