@@ -29,8 +29,7 @@ def _doctor(api: ApiClient, options: argparse.Namespace) -> None:
     else:
         _print_report(report, api.same_cluster)
     if report["findings"]:
-        count = format_count(len(report["findings"]), "finding")
-        raise RequestError(f"{count}; docs/operations/production.md explains each item")
+        raise RequestError(format_count(len(report["findings"]), "finding"))
     if unchecked := {each["item"] for each in report["unchecked"]}:
         count, reason = format_count(len(unchecked), "item"), report["unchecked"][0]["reason"]
         raise RequestError(f"{count} could not be checked fully: {reason}")
@@ -48,7 +47,7 @@ def _print_report(report: Item, cluster: SameCluster) -> None:
         _print_wrapped(f"Not fully checked ({reason}): {', '.join(items)}")
     if report["passed"]:
         _print_wrapped(f"Passed: {', '.join(report['passed'])}")
-    print_line("No node can know these, so check them yourself:")
+    print_line("Not checked. No node can know these, so check them yourself:")
     for each in report["unknown"]:
         _print_wrapped(f"{each['item']}: {each['text']}", indent="  ")
 

@@ -41,7 +41,8 @@ def check_prefetch(evidence: Evidence) -> Iterator[Result]:
     if users := users_with(evidence, "lacks_prefetch"):
         yield Finding(
             f"Clients of {users} consume without a prefetch.",
-            "Set one in these applications, such as 100. For AMQP, the setting default_prefetch does it too.",
+            "Set one in these applications, such as 100. "
+            f"For AMQP, setting {evidence.deployment.spell('default_prefetch')} does it too.",
         )
 
 

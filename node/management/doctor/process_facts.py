@@ -25,8 +25,16 @@ from node.system.mounts import file_system_of
 
 USERS_MAX: Final = 100
 """For each habit, a process names so many users."""
-PLAIN_PORTS: Final = ("amqp", "http", "mqtt", "web_mqtt", "stomp", "web_stomp", "stream")
-"""The setting of the same port with TLS ends with a further s."""
+PLAIN_PORTS: Final = {
+    "amqp": (5672, 5671),
+    "http": (15672, 15671),
+    "mqtt": (1883, 8883),
+    "web_mqtt": (15675, 15676),
+    "stomp": (61613, 61614),
+    "web_stomp": (15674, 15673),
+    "stream": (5552, 5551),
+}
+"""By setting, the usual ports without and with TLS. The setting of the latter ends with a further s."""
 _URL_WITH_PASSWORD: Final = re.compile(r"://[^/@:]*:[^/@]+@")
 
 
@@ -46,6 +54,8 @@ class ProcessFacts(NamedTuple):
         without_tls: the plain ports that have no counterpart with TLS.
         exposed: the plain ports that other machines can reach.
         habits: by the name of a habit of clients, the users who have it, as pairs of vhost and user.
+        boot_id: that of the kernel, which the containers of a machine share. Empty if it is unknown.
+        is_host_set: `host` is the operator's word, and not just the host name, which each container has for itself.
     """
 
     name: str
@@ -65,6 +75,8 @@ class ProcessFacts(NamedTuple):
     has_external_users: bool
     habits: dict[str, list[Sequence[str]]]
     has_short_cookie: bool = False
+    boot_id: str = ""
+    is_host_set: bool = False
 
     @property
     def node(self) -> str:
@@ -92,6 +104,8 @@ async def answer_checkup(managed: ManagedNode, query: Checkup) -> AsyncIterator[
             links_anywhere=config.link_targets == (ANYWHERE,),
             has_external_users=_has_external_users(config),
             has_short_cookie=config.formation.has_short_cookie,
+            boot_id=_boot_id(),
+            is_host_set=bool(config.host),
             habits=await _survey_clients(managed, query.vhosts),
         )
     ]
@@ -103,6 +117,12 @@ def _is_local(address: Address) -> bool:
 
 def _has_external_users(config: Config) -> bool:
     return bool(config.oauth_resource_server_id or config.ldap_servers or config.auth_http_user_url)
+
+
+def _boot_id() -> str:
+    with suppress(OSError):
+        return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    return ""
 
 
 def _command_line(pid: int) -> list[str]:

@@ -1,6 +1,7 @@
 """Gathers the evidence for one caller, and runs the checklist on it."""
 
 import asyncio
+import os
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -12,6 +13,7 @@ from node.management.alarms.table import ALARMS, Severity
 from node.management.api.request import ApiRequest, Tag
 from node.management.doctor.account_survey import AccountSurvey, survey_accounts
 from node.management.doctor.checklist import CHECKLIST, OTHER_ALARMS, Item, Needs
+from node.management.doctor.deployment import detect_deployment
 from node.management.doctor.process_facts import Checkup, ProcessFacts
 from node.management.doctor.queue_survey import survey_queues
 from node.management.doctor.results import Evidence, Result, Unknown, list_some
@@ -56,6 +58,7 @@ async def _gather(request: ApiRequest, vhosts: list[str] | None) -> Evidence:
             has_consumer_timeout=request.node.config().consumer_timeout_ms > 0,
         ),
         accounts=await survey_accounts(metadata) if vhosts is None else AccountSurvey(),
+        deployment=detect_deployment(os.environ),
         is_proxied=request.host == PROXY_PSEUDO_ADDRESS,
         is_proxy_encrypted=request.headers.get("X-Forwarded-Proto", "").lower().startswith("https"),
     )

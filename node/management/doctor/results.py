@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from node.management.doctor.account_survey import AccountSurvey
+from node.management.doctor.deployment import Deployment
 from node.management.doctor.process_facts import ProcessFacts
 from node.management.doctor.queue_survey import QueueSurvey
 from node.management.finding import Finding
@@ -29,6 +30,7 @@ class Evidence(NamedTuple):
         processes: those that have answered.
         rows: by process, its row of `/api/nodes`.
         silent: the nodes of which a process has not answered.
+        deployment: that of the node that was asked.
         is_proxied: the request has come through a proxy on this node's machine.
         is_proxy_encrypted: a proxy says that it has taken the request with TLS.
     """
@@ -39,6 +41,7 @@ class Evidence(NamedTuple):
     silent: Sequence[str]
     queues: QueueSurvey
     accounts: AccountSurvey
+    deployment: Deployment
     is_proxied: bool
     is_proxy_encrypted: bool
 
