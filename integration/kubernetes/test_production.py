@@ -1,7 +1,5 @@
 """With the chart's values for production, a cluster passes `warren doctor`, and its jobs work without plain ports."""
 
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +8,7 @@ import pytest
 from integration.kubernetes import cluster, network
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.scenes import CLAIM
+from integration.kubernetes.scenes import CLAIM, create_tls_secret
 from tests.helm.tool import CHART
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
@@ -26,13 +24,9 @@ def kubernetes() -> Iterator[Kubernetes]:
 
 def prepare(release: Release, directory: Path) -> None:
     """The two objects that the file asks for."""
-    names = f"{FULL_NAME}.{release.namespace}.svc,*.{FULL_NAME}-nodes.{release.namespace}.svc.cluster.local"
-    subprocess.run(
-        [sys.executable, "-m", "node", "certs", "nodes", f"--hosts={names}"], cwd=directory, check=True
-    )
-    files = {"tls.crt": "nodes.pem", "tls.key": "nodes.key", "ca.crt": "ca.pem"}
-    sources = [f"--from-file={key}={directory / 'certs' / name}" for key, name in files.items()]
-    release.kubectl("create", "secret", "generic", "warren-tls", *sources)
+    namespace = release.namespace
+    names = f"{FULL_NAME}.{namespace}.svc", f"*.{FULL_NAME}-nodes.{namespace}.svc.cluster.local"
+    create_tls_secret(release, "warren-tls", names, directory)
     claim = CLAIM.replace("backups", "warren-backups")
     release.kubernetes.kubectl("create", f"--namespace={release.namespace}", "--filename=-", stdin=claim)
 
