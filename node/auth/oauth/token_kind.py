@@ -58,4 +58,6 @@ def _has_shape_of_access_token(claims: Mapping[str, Any], *, is_for_ui: bool) ->
         return False
     # A renewed ID token may have none of the claims above. Each access token of Entra ID names its client.
     is_of_entra = "tid" in claims and claims.get("ver") in ("1.0", "2.0")
-    return has_client or not (is_for_ui or is_of_entra)
+    # OpenID Connect demands `iat` of each ID token.
+    may_be_id_token_of_ui = is_for_ui and "iat" in claims
+    return has_client or not (may_be_id_token_of_ui or is_of_entra)

@@ -81,8 +81,12 @@ def test_other_token_is_refused(tmp_path: Path, name: str) -> None:
 
 
 def test_token_without_any_mark_is_an_id_token_only_if_it_is_for_the_ui(tmp_path: Path) -> None:
-    assert isinstance(check(tmp_path, {}, "ui"), Identity)
-    assert check(tmp_path, {}, AUDIENCE) == OTHER_KIND_TEXT
+    assert isinstance(check(tmp_path, {"iat": 1}, "ui"), Identity)
+    assert check(tmp_path, {"iat": 1}, AUDIENCE) == OTHER_KIND_TEXT
+
+
+def test_token_for_the_ui_that_lacks_a_required_claim_of_id_tokens_is_none(tmp_path: Path) -> None:
+    assert isinstance(check(tmp_path, {}, AUDIENCE), Identity)
 
 
 def test_marks_of_any_type_raise_nothing(tmp_path: Path) -> None:
