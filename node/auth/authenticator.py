@@ -1,7 +1,8 @@
 """Answers logins: by password (password_checks.py), by token, or by a name that TLS has verified.
 
 A client can send a token in place of a password. Tokens are cheap to check, so each one is checked. The rejection of
-a wrong token is delayed, to slow down guessing. With `auth_backends`, all goes through their chain (backend_chain.py).
+a wrong token is delayed, but not over HTTP, where it would hold a connection that others need. With `auth_backends`,
+all goes through their chain (backend_chain.py).
 
 A login that cannot be checked now gets a `TryLater`, never the answer to a wrong password: some clients give up after
 that.
@@ -17,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from node.auth.backend_chain import BackendChain, LocalBackends
 from node.auth.client_address import network_of
 from node.auth.fair_queue import FairQueue, weight_of
+from node.auth.http_checks import HttpChecks
 from node.auth.login_throttle import WAIT_S_MAX, LoginThrottle
 from node.auth.password_checks import PasswordChecks
 from node.auth.remote.backend import Login
@@ -60,12 +62,14 @@ class Authenticator:
             running_max=TOKEN_CHECKS_MAX, running_per_address_max=ADDRESS_TOKEN_CHECKS_MAX
         )
         self._token_throttle = LoginThrottle()
+        self._http_checks = HttpChecks(self._identify)
         self._due_replies: deque[tuple[_Reply, Answer]] = deque()
 
     def close(self) -> None:
         """Cancel the checks that have not begun."""
         for walk in self._chain_tasks:
             walk.cancel()
+        self._http_checks.close()
         self._password_checks.close()
         self._token_queue.close()
         if self._token_verifier is not None:
@@ -78,15 +82,19 @@ class Authenticator:
     async def identify(
         self, user: str, password: str, address: str, *, must_be_token: bool = False
     ) -> Answer:
-        """The user's identity, or the reason for the rejection, for the log."""
+        """For HTTP: the user's identity, or the reason for the rejection, for the log."""
+        login = Login(user, password, address, must_be_token=must_be_token)
+        has_token = self._token_verifier is not None and is_token(password)
+        return await self._http_checks.identify(login, is_token=has_token) or TOO_BUSY_ANSWER
+
+    async def _identify(self, login: Login) -> Answer:
         result: asyncio.Future[Answer] = asyncio.get_running_loop().create_future()
 
         def reply(answer: Answer) -> None:
             if not result.cancelled():
                 result.set_result(answer)
 
-        login = Login(user, password, address, must_be_token=must_be_token)
-        self._check(login, lambda: not result.cancelled(), reply)
+        self._check(login, lambda: not result.cancelled(), reply, delays_wrong_token=False)
         return await result
 
     def answer(
@@ -107,9 +115,11 @@ class Authenticator:
             login = Login(
                 user, None if mechanism in PASSWORDLESS_MECHANISMS else password, address, vhost, client_id
             )
-            self._check(login, partial(is_connected, conn), reply)
+            self._check(login, partial(is_connected, conn), reply, delays_wrong_token=True)
 
-    def _check(self, login: Login, is_wanted: Callable[[], bool], reply: _Reply) -> None:
+    def _check(
+        self, login: Login, is_wanted: Callable[[], bool], reply: _Reply, *, delays_wrong_token: bool
+    ) -> None:
         """Every login comes here: of each protocol, and of the HTTP API."""
         user, password, address = login.user, login.password, login.address
         if self._chain is not None:
@@ -124,7 +134,10 @@ class Authenticator:
             return
         if self._token_verifier is not None and is_token(password):
             checked = self._check_token(self._token_verifier, password, login, is_wanted)
-            checked.add_done_callback(partial(self._on_token_checked, user, network_of(address), reply))
+            if delays_wrong_token:
+                checked.add_done_callback(partial(self._on_token_checked, user, network_of(address), reply))
+            else:
+                checked.add_done_callback(lambda done: reply(_result_of(done) or TOO_BUSY_ANSWER))
             return
         verdict = self._password_checks.check(user, password, address, is_wanted)
         if isinstance(verdict, asyncio.Future):

@@ -4,7 +4,7 @@ import ipaddress
 import re
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Final
+from typing import Final, Self
 
 UNTRUSTED_LOOPBACK_IP: Final = "127.255.255.254"
 """A link connects from here if it dials this machine for a user who may be anywhere. So it is no local client."""
@@ -43,10 +43,48 @@ PRIVATE_DOMAINS: Final = (".localhost", ".local", ".internal", ".home.arpa")
 _FOR_PARAMETER: Final = re.compile(r"(?:^|[;,])\s*for\s*=([^;,]*)", re.IGNORECASE)
 
 
-class RelayedAddress(str):
+HOPS_MAX: Final = 2
+"""Some load balancers name themselves after their client."""
+HOP_CHARS_MAX: Final = 64
+
+type Route = tuple[str, ...]
+"""The network of a socket, and then `HOPS_MAX` that proxies name, from the nearest on; "" where they name none.
+
+Anybody can make up all but the first. So a route decides who goes first, and never who may do what.
+"""
+
+
+class ForwardedAddress(str):
+    """The address of a socket, with the `hops` that the headers of its request name."""
+
+    __slots__ = ("hops",)
+    hops: tuple[str, ...]
+
+    def __new__(cls, address: str, hops: Iterable[str] = ()) -> Self:
+        self = super().__new__(cls, address)
+        self.hops = tuple(hops)
+        return self
+
+
+class RelayedAddress(ForwardedAddress):
     """The address of a proxy or a browser that acts for somebody who is not known to be in a private network."""
 
     __slots__ = ()
+
+
+def route_of(address: str) -> Route:
+    hops = address.hops if isinstance(address, ForwardedAddress) else ()
+    return (network_of(address), *hops, *[""] * (HOPS_MAX - len(hops)))
+
+
+def hops_of(headers: Iterable[tuple[str, str]]) -> list[str]:
+    """The networks that a forwarded request has come through, from the nearest on.
+
+    One header counts, because a proxy passes on those that it does not set itself.
+    """
+    clients = _clients_by_header(headers)
+    named = clients.get("x-forwarded-for") or clients.get("x-real-ip") or clients.get("forwarded", [])
+    return [network_of(each[:HOP_CHARS_MAX]) for each in reversed(named[-HOPS_MAX:])]
 
 
 @lru_cache(maxsize=256)  # each connection asks several times, and parsing is slow
@@ -69,13 +107,21 @@ def has_only_private_clients(headers: Iterable[tuple[str, str]]) -> bool:
 
     A client can add addresses, but it cannot remove the one that the proxy states.
     """
-    clients = []
+    clients = [each for named in _clients_by_header(headers).values() for each in named]
+    return bool(clients) and all(map(is_private, clients))
+
+
+def _clients_by_header(headers: Iterable[tuple[str, str]]) -> dict[str, list[str]]:
+    clients: dict[str, list[str]] = {}
     for name, value in headers:
         if name.lower() in CLIENT_HEADERS:
-            clients += value.split(",")
+            named = value.split(",")
         elif name.lower() in RFC_7239_HEADERS:
-            clients += _FOR_PARAMETER.findall(value)
-    return bool(clients) and all(is_private(_strip_port(each.strip(' \t"'))) for each in clients)
+            named = _FOR_PARAMETER.findall(value)
+        else:
+            continue
+        clients.setdefault(name.lower(), []).extend(_strip_port(each.strip(' \t"')) for each in named)
+    return clients
 
 
 def may_be_foreign_page(host_name: str, headers: Iterable[tuple[str, str]]) -> bool:

@@ -11,8 +11,10 @@ from typing import Final
 from aiohttp import web
 
 from node.auth.client_address import (
+    ForwardedAddress,
     RelayedAddress,
     has_only_private_clients,
+    hops_of,
     is_loopback,
     may_be_foreign_page,
 )
@@ -28,6 +30,8 @@ PASSWORDS_OFF_TEXT: Final = (
 FORM_TYPES: Final = frozenset({"application/x-www-form-urlencoded", "multipart/form-data", "text/plain"})
 """Content types that a page may POST cross-site without a CORS preflight."""
 HOSTS_FILE: Final = Path("/etc/hosts")
+IS_LOGGED_IN_KEY: Final = web.RequestKey("is_logged_in", bool)
+"""Set on a request whose login was accepted. The connections of strangers are closed before its own."""
 
 
 def parse_login(header: str) -> tuple[str, str] | None:
@@ -84,7 +88,8 @@ def address_of(request: web.BaseRequest) -> str:
     if is_forwarded(request):
         proxy = PROXY_PSEUDO_ADDRESS if is_loopback(request.remote) else request.remote or ""
         is_private = has_only_private_clients(request.headers.items()) and not is_foreign
-        return proxy if is_private else RelayedAddress(proxy)
+        kind = ForwardedAddress if is_private else RelayedAddress
+        return kind(proxy, hops_of(request.headers.items()))
     if is_loopback_with_domain_host(request):
         return REBINDING_PSEUDO_ADDRESS
     address = request.remote or ""

@@ -474,6 +474,11 @@ class Config(BaseModel):
     sso_client_secret: str = Field(
         "", repr=False, description="secret of that client, if it has one; it never reaches the browser"
     )
+    sso_client_auth_method: Literal["auto", "client_secret_basic", "client_secret_post"] = Field(
+        "auto",
+        description="how the secret is sent to the provider; auto: client_secret_post if its discovery document "
+        "offers that, and else client_secret_basic",
+    )
     sso_scopes: str = Field(
         "openid profile", description="scopes that the management UI asks for, separated by spaces"
     )
@@ -931,6 +936,10 @@ class Config(BaseModel):
         if self.sso_client_id and "@" in self.sign_on_issuer.partition("://")[2].partition("/")[0]:
             raise ValueError(
                 "sso_client_id: anybody may learn the issuer, so take the login out of oauth_issuer"
+            )
+        if self.sso_client_auth_method != "auto" and not self.sso_client_secret:
+            raise ValueError(
+                "sso_client_auth_method: needs sso_client_secret; leave it out for a public client"
             )
         if not self.http_password_login and not self.oauth_resource_server_id:
             raise ValueError("http_password_login: false leaves only tokens, so set oauth_resource_server_id")

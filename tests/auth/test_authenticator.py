@@ -7,7 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from node.auth.authenticator import Authenticator
+from node.auth.authenticator import TOO_BUSY_ANSWER, Authenticator
+from node.auth.client_address import ForwardedAddress
+from node.auth.http_checks import PASSWORD_PLACES
 from node.auth.login_throttle import BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX
 from node.auth.oauth.setup import make_token_verifier
 from node.auth.oauth.tokens import TokenVerifier
@@ -17,6 +19,7 @@ from node.broker.metadata.accounts.passwords import hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import load
 from node.session.access.token_scopes import Identity
+from node.session.interfaces import CheckLogin
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.broker.metadata.driver import MetadataDriver
 from tests.contract.broker import PASSWORD, user_with_permissions
@@ -142,7 +145,7 @@ def test_trying_many_users_delays_no_other_address() -> None:
     run(scenario)
 
 
-def test_only_invalid_tokens_are_delayed(tmp_path: Path) -> None:
+def test_only_invalid_tokens_of_messaging_clients_are_delayed(tmp_path: Path) -> None:
     """Also from the same address, and with the same name beside the token."""
     signer = Signer()
     keys = str(signer.write(tmp_path / "keys.json"))
@@ -150,11 +153,30 @@ def test_only_invalid_tokens_are_delayed(tmp_path: Path) -> None:
 
     async def scenario(logins: Authenticator) -> None:
         wrong = [signer.token(aud="other")] * (BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S)
-        tries = [asyncio.create_task(logins.identify("", each, HERE)) for each in wrong]
-        assert isinstance(await tries[0], str)
-        assert isinstance(await logins.identify("", signer.token(), HERE), Identity)
-        assert not tries[-1].done()
-        for task in tries:
-            task.cancel()
+        answers: asyncio.Queue[int] = asyncio.Queue()
+        for conn, token in enumerate([*wrong, signer.token()]):
+            logins.answer(
+                CheckLogin(conn, "PLAIN", "", token, HERE), lambda conn, _: answers.put_nowait(conn)
+            )
+        first = {await answers.get() for _ in range(BURST_COUNT + 1)}
+        assert len(wrong) in first
+        assert isinstance(await logins.identify("", wrong[0], HERE), str)
+        assert len(first) + answers.qsize() <= len(wrong)
 
     run(scenario, tokens=tokens)
+
+
+@pytest.mark.parametrize("user", ["guest", "nobody {}"])
+def test_guesses_behind_a_proxy_keep_nobody_else_out(user: str) -> None:
+    async def scenario(logins: Authenticator) -> None:
+        guesser, person = (ForwardedAddress("10.0.0.1", [each]) for each in ("192.0.2.1", "192.0.2.2"))
+        guesses = [
+            asyncio.create_task(logins.identify(user.format(number), f"guess {number}", guesser))
+            for number in range(2 * PASSWORD_PLACES.waiting)
+        ]
+        assert await guesses[-1] == TOO_BUSY_ANSWER
+        assert await is_let_in(logins, "guest", "guest", person)
+        assert await is_let_in(logins, "guest", "guest", guesser)
+        assert not guesses[PASSWORD_PLACES.waiting - 1].done()
+
+    run(scenario)

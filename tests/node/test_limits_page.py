@@ -67,6 +67,8 @@ CONSTANTS = {
         "partitions per super stream": "protocols.stream.session.super_streams.PARTITIONS_MAX",
     },
     "HTTP API": {
+        "one header": "management.http.server.HEADER_BYTES_MAX",
+        "all headers": "management.http.server.HEAD_BYTES_MAX",
         "request body": "management.http.server.BODY_BYTES_MAX",
         "JSON values in a body": "management.api.parsing.json_reader.VALUES_MAX",
         "JSON values in an administrator's body": "management.api.parsing.json_reader.VALUES_OF_ADMINISTRATOR_MAX",

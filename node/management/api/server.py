@@ -17,7 +17,7 @@ from cluster.backup.manager import BackupBusy
 from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_cross_site, is_encrypted, parse_login
+from node.auth.http_login import IS_LOGGED_IN_KEY, address_of, is_cross_site, is_encrypted, parse_login
 from node.broker.metadata.conditions import ConditionFailed
 from node.errors import (
     AccessRefused,
@@ -139,6 +139,7 @@ class Api:
             raise (
                 errors.auth_unavailable() if isinstance(identity, TryLater) else errors.login_failed(identity)
             )
+        http[IS_LOGGED_IN_KEY] = True
         is_refused_if_retired = method != "GET" and not resource.serves_retired
         caller = changes.caller(identity)._replace(
             address=address, is_refused_if_retired=is_refused_if_retired

@@ -14,6 +14,7 @@ from aiohttp import web
 from node.auth.client_address import is_loopback
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.http_login import (
+    IS_LOGGED_IN_KEY,
     PASSWORDS_OFF_TEXT,
     address_of,
     has_own_host_name,
@@ -90,6 +91,7 @@ class AccessGuard:
             if isinstance(identity, TryLater):
                 return _auth_unavailable()
             return _challenge(identity) if identity == PASSWORDS_OFF_TEXT else _challenge()
+        request[IS_LOGGED_IN_KEY] = True
         if self.managed is None:
             return None
         caller = self.managed.changes.caller(identity)

@@ -12,7 +12,10 @@ from typing import Final, cast
 
 from aiohttp import web
 
+from node.auth.admission import Load
+from node.auth.client_address import ForwardedAddress, Route, hops_of, route_of
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
+from node.auth.http_login import IS_LOGGED_IN_KEY
 from node.config.addresses import Address
 from node.errors import drop_traceback
 from node.management.alarms.peers import collect_peer_alarms
@@ -50,6 +53,14 @@ CONNECTION_LIMIT_KEY: Final = web.AppKey[Callable[[DescriptorShares], int]]("sha
 """Selects an application's connection limit from the file descriptor budget."""
 BODY_BYTES_MAX: Final = 32 << 20
 """Allows for a message published over HTTP, which base64 enlarges by a third."""
+HEADER_BYTES_MAX: Final = 24 << 10
+"""Allows for the longest token as the password of the longest name, which base64 enlarges by a third."""
+HEAD_BYTES_MAX: Final = 128 << 10
+"""Of all headers together. Their sender has not logged in yet."""
+LISTEN_BACKLOG: Final = 4096
+"""Beyond it, the kernel drops attempts to connect, whoever makes them, and each is repeated only after seconds."""
+STRANGERS_DIVISOR: Final = 8
+"""An eighth of the connections is kept for probes, and for those who have yet to log in."""
 READ_BUFFER_BYTES: Final = 16 << 10
 """A socket is not read while twice as much of its body waits. Hundreds of requests can wait for their turn."""
 
@@ -75,6 +86,7 @@ class AdminServer:
             logger=malformed_requests.logger,
             shutdown_timeout=SHUTDOWN_S,
             auto_decompress=False,
+            max_field_size=HEADER_BYTES_MAX,
             read_bufsize=READ_BUFFER_BYTES,
         )
         self._servers: list[asyncio.Server] = []
@@ -98,12 +110,12 @@ class AdminServer:
         """
         await self._runner.setup()
         # Not an aiohttp site, which would wait forever for the rest of a request.
-        loop = asyncio.get_running_loop()
+        serve = partial(asyncio.get_running_loop().create_server, backlog=LISTEN_BACKLOG)
         accept = partial(self._accept, self._make_protocol)
-        self._servers = [await loop.create_server(accept, sock=each) for each in listening]
+        self._servers = [await serve(accept, sock=each) for each in listening]
         if protect is not None:
             accept = partial(self._accept, protect(self._make_protocol))
-            self._servers += [await loop.create_server(accept, sock=each) for each in protected]
+            self._servers += [await serve(accept, sock=each) for each in protected]
 
     async def close(self) -> None:
         self._is_closed = True
@@ -114,18 +126,28 @@ class AdminServer:
         await self._runner.cleanup()
 
     def _accept(self, make: ProtocolFactory) -> asyncio.Protocol:
-        """At the limit, abort the oldest connection: stalled requests must not lock out a liveness probe.
-
-        Requests that the node works on are spared, unless they are the majority.
-        """
+        """At the limit, abort another connection: stalled requests must not lock out a liveness probe."""
         limit = self._connection_limit(budget())
         while len(self._connections) >= limit:
-            waiting = [each for each in self._connections if each.is_awaited]
-            oldest = next(iter(waiting if 2 * len(waiting) >= limit else self._connections))
-            reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
+            oldest = self._choose_evicted()
+            reason = f"it is the oldest of the caller with the most of {limit}, and a new one needs its place"
             self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.abort()
         return _Socket(make(), self._connections, self._schedule_sweep, self._buffers)
+
+    def _choose_evicted(self) -> _Socket:
+        """The oldest connection of the caller who has the most, among those without a login.
+
+        Requests that the node works on are spared, unless they are the majority of that caller's.
+        """
+        candidates = [each for each in self._connections if not each.is_logged_in]
+        if len(candidates) * STRANGERS_DIVISOR < len(self._connections):
+            candidates = list(self._connections)
+        routes = [each.route for each in candidates]
+        greediest = max(dict.fromkeys(routes), key=Load(routes).rank)
+        own = [each for each in candidates if each.route == greediest]
+        waiting = [each for each in own if each.is_awaited]
+        return waiting[0] if 2 * len(waiting) >= len(own) else own[0]
 
     def _make_protocol(self) -> asyncio.Protocol:
         if self._is_closed:
@@ -187,13 +209,15 @@ class _Socket(asyncio.Protocol):
         self._transferred_bytes = 0  # of the request's body and its answer, at the last check
         self.is_timed = True
         self.peer = ""
+        self.route: Route = ()
         self.eof_received = inner.eof_received  # type: ignore[method-assign]  # it gets these directly
         self.pause_writing = inner.pause_writing  # type: ignore[method-assign]
         self.resume_writing = inner.resume_writing  # type: ignore[method-assign]
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
-        self.peer = str(Address(*(transport.get_extra_info("peername") or ("", 0))[:2]))
+        host, port = (transport.get_extra_info("peername") or ("", 0))[:2]
+        self.peer, self.route = str(Address(host, port)), route_of(host)
         self._opened[self] = None
         self._buffers = self._budget.add(transport.get_extra_info("socket"), lambda _reason: self.abort())
         self._on_open()
@@ -215,6 +239,7 @@ class _Socket(asyncio.Protocol):
     def begin(self, request: web.Request) -> None:
         """Call it in the task of the request, which ends when the answer is written."""
         self._request, self._transferred_bytes = request, 0
+        self.route = route_of(ForwardedAddress(request.remote or "", hops_of(request.headers.items())))
         cast("asyncio.Task[object]", asyncio.current_task()).add_done_callback(
             partial(self._end_request, request)
         )
@@ -222,6 +247,10 @@ class _Socket(asyncio.Protocol):
     def _end_request(self, request: web.Request, _task: object) -> None:
         if self._request is request:
             self._request = None
+
+    @property
+    def is_logged_in(self) -> bool:
+        return self._request is not None and IS_LOGGED_IN_KEY in self._request
 
     @property
     def is_awaited(self) -> bool:
@@ -269,6 +298,7 @@ class _Connection(asyncio.Protocol):
     def __init__(self, handler: web.RequestHandler, on_input: Callable[[], None]) -> None:
         self._handler = handler
         self._on_input = on_input
+        self._head_bytes = 0
         self.eof_received = handler.eof_received  # type: ignore[method-assign]  # aiohttp gets these directly
         self.pause_writing = handler.pause_writing  # type: ignore[method-assign]
         self.resume_writing = handler.resume_writing  # type: ignore[method-assign]
@@ -279,6 +309,11 @@ class _Connection(asyncio.Protocol):
     def data_received(self, data: bytes) -> None:
         self._on_input()
         self._handler.data_received(data)
+        # aiohttp bounds each header and their number, but not their sum.
+        if not self._handler._request_count:
+            self._head_bytes += len(data)
+            if self._head_bytes > HEAD_BYTES_MAX:
+                self._handler.force_close()
         # If a request is not valid HTTP, aiohttp keeps an error in a private list. No public function returns it.
         for request, _ in self._handler._messages:
             if error := getattr(request, "exc", None):

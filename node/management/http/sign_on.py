@@ -1,6 +1,7 @@
 """The paths under `/sso`, by which the management page signs people in. They need no login.
 
-Errors have the form of the API's: 400 if the provider or the node refuses, and 502 if it may help to try again.
+Errors have the form of the API's: 400 if the provider or the node refuses. It may help to try again after 502,
+which is a fault of the provider, and after 503, which says that too many requests wait.
 """
 
 from collections.abc import Awaitable, Callable
@@ -10,15 +11,17 @@ from urllib.parse import parse_qsl
 
 from aiohttp import web
 
+from node.auth.admission import BusyError
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_cross_site
+from node.auth.http_login import IS_LOGGED_IN_KEY, address_of, is_cross_site, parse_login
 from node.auth.oauth.provider_client import ProviderError
-from node.auth.oauth.sign_on import GrantRefused, Json, SignOn
+from node.auth.oauth.sign_on import GrantRefused, Json, Requester, SignOn
 from node.auth.oauth.tokens import MISSING_CLAIM_TEXT, UNKNOWN_KEY_TEXT
 from node.management.interfaces import StatusSource
 from node.session.access.token_scopes import TryLater, is_token
 
 BODY_BYTES_MAX: Final = 32 << 10
+BUSY_TEXT: Final = "too many requests wait for the provider: try again"
 NO_JWT_TEXT: Final = (
     "the provider's access token is no signed JWT: have it issue one for oauth_resource_server_id, "
     "for which some need an audience or a resource in sso_authorization_params"
@@ -65,20 +68,42 @@ class SignOnHandlers:
     ) -> web.Response:
         try:
             return web.json_response(await handle(request), headers=_HEADERS)
-        except (GrantRefused, ProviderError) as error:
-            self._failed_logins.note("", f"{address_of(request)} (single sign-on)", str(error))
-            status, kind = (400, "bad_request") if isinstance(error, GrantRefused) else (502, "unanswered")
-            return web.json_response({"error": kind, "reason": str(error)}, status=status, headers=_HEADERS)
+        except GrantRefused as error:
+            return self._refuse(request, 400, "bad_request", str(error))
+        except ProviderError as error:
+            return self._refuse(request, 502, "unanswered", str(error))
+        except BusyError:
+            response = self._refuse(request, 503, "unanswered", BUSY_TEXT)
+            response.headers["Retry-After"] = "1"
+            return response
+
+    def _refuse(self, request: web.Request, status: int, kind: str, reason: str) -> web.Response:
+        self._failed_logins.note("", f"{address_of(request)} (single sign-on)", reason)
+        return web.json_response({"error": kind, "reason": reason}, status=status, headers=_HEADERS)
 
     async def _describe(self, request: web.Request) -> Json:
-        return await self._sign_on.describe(address_of(request))
+        return await self._sign_on.describe(Requester(address_of(request)))
 
     async def _obtain_tokens(self, request: web.Request) -> Json:
-        form, address = await _read_form(request), address_of(request)
-        tokens = await self._sign_on.obtain_tokens(form, address=address, origin=_origin_of(request))
+        form = await _read_form(request)
+        # A code proves nothing about a refresh token that comes with it.
+        is_renewal = form.get("grant_type") == "refresh_token"
+        requester = await self._recognize(request, form.get("refresh_token", "") if is_renewal else "")
+        tokens = await self._sign_on.obtain_tokens(form, requester)
         if form["grant_type"] == "authorization_code":
-            await self._check(tokens["access_token"], address)
+            await self._check(tokens["access_token"], requester.address)
         return tokens
+
+    async def _recognize(self, request: web.Request, refresh_token: str) -> Requester:
+        """A node knows the refresh tokens that it has relayed. For the other nodes, the page adds its access token."""
+        address, user = address_of(request), self._sign_on.user_of(refresh_token)
+        _, token = parse_login(request.headers.get("Authorization", "")) or ("", "")
+        if user is None and is_token(token):
+            identity = await self._source.identify("", token, address)
+            user = None if isinstance(identity, str) else identity.user
+        if user is not None:
+            request[IS_LOGGED_IN_KEY] = True
+        return Requester(address, _origin_of(request), user)
 
     async def _check(self, token: str, address: str) -> None:
         """The API never says why it refuses a token. Whoever has just signed in at the provider may know it."""
@@ -95,7 +120,7 @@ class SignOnHandlers:
     async def _revoke(self, request: web.Request) -> Json:
         if not (token := (await _read_form(request)).get("token")):
             raise GrantRefused("send the refresh token as token")
-        await self._sign_on.revoke(token, address=address_of(request), origin=_origin_of(request))
+        await self._sign_on.revoke(token, await self._recognize(request, token))
         return {}
 
 

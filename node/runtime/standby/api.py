@@ -7,7 +7,7 @@ import logging
 from aiohttp import web
 
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_cross_site, parse_login
+from node.auth.http_login import IS_LOGGED_IN_KEY, address_of, is_cross_site, parse_login
 from node.management.api import errors
 from node.management.api.request import Tag
 from node.management.api.server import CHALLENGE_HEADERS
@@ -105,6 +105,7 @@ class StandbyApi:
         if isinstance(caller, str):
             self._failed_logins.note(login[0], f"{address} (HTTP)", caller)
             raise errors.login_failed(caller)
+        http[IS_LOGGED_IN_KEY] = True
         if tags.isdisjoint(caller.tags):
             raise errors.not_allowed(lacking.error_text)
         return caller

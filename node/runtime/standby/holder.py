@@ -15,7 +15,7 @@ from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import BackendChain
-from node.auth.client_address import RelayedAddress
+from node.auth.client_address import ForwardedAddress, RelayedAddress
 from node.auth.oauth.setup import make_token_verifier
 from node.auth.remote.backend import Login
 from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password
@@ -137,7 +137,8 @@ class LocalCopyHolder:
                     self._following.scrubber.begin()
                 return {}
             case {"about": "login", "user": user, "password": password, "address": address}:
-                origin = RelayedAddress(address) if question.get("is_relayed") else address
+                kind = RelayedAddress if question.get("is_relayed") else ForwardedAddress
+                origin = kind(address, question.get("hops", ()))
                 caller = await self._logins.log_in(user, password, origin)
                 if isinstance(caller, str):
                     return {"refusal": caller, "is_undecided": isinstance(caller, TryLater)}

@@ -2,7 +2,7 @@
 
 from dataclasses import asdict, replace
 
-from node.auth.client_address import RelayedAddress
+from node.auth.client_address import RelayedAddress, route_of
 from node.auth.local_login import LocalLogin
 from node.config.settings import Config
 from node.management.api.request import Tag
@@ -118,7 +118,8 @@ class StandbyStatus(BootstrapStatus):
         if local is not None and local.grant is not None:
             return Caller(local.user, local.grant.tags)
         question = {"about": "login", "user": user, "password": password, "address": address}
-        answer = await holder.ask(question | {"is_relayed": isinstance(address, RelayedAddress)})
+        origin = {"is_relayed": isinstance(address, RelayedAddress), "hops": route_of(address)[1:]}
+        answer = await holder.ask(question | origin)
         if answer is None:
             return TryLater(holder_silent_text(holder))
         if "refusal" in answer:

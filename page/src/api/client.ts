@@ -107,9 +107,9 @@ export async function tryLogin(authorization: string): Promise<{ name: string; t
   return response.json();
 }
 
-/** A request under `/sso`, which needs no login. Throws ApiError, with the status 400 if repeating it will not help. */
-export async function signOnRequest(name: "settings" | "token" | "revoke", form?: URLSearchParams): Promise<Response> {
-  const response = await send(`sso/${name}`, "", form ? { method: "POST", body: form } : {}, LOOK_MS_MAX);
+/** A request under `/sso`, which needs no login, but goes before those of strangers with one. Throws ApiError, with the status 400 if repeating it will not help. */
+export async function signOnRequest(name: "settings" | "token" | "revoke", form?: URLSearchParams, authorization = ""): Promise<Response> {
+  const response = await send(`sso/${name}`, authorization, form ? { method: "POST", body: form } : {}, LOOK_MS_MAX);
   if (response.ok) return response;
   const { error, reason } = await parseError(response);
   if (error !== "") throw new ApiError(response.status, reason);

@@ -16,10 +16,10 @@ export function signIn(): Promise<void> {
 }
 
 export async function signOut(): Promise<void> {
-  const grant = login.value?.grant;
+  const { grant, authorization = "" } = login.value ?? {};
   logOut();
   notice.value = null;
-  if (grant !== undefined) await withSignOn(({ end }) => end(grant));
+  if (grant !== undefined) await withSignOn(({ end }) => end(grant, authorization));
 }
 
 async function withSignOn(act: (signOn: SignOn) => Promise<void>): Promise<void> {

@@ -3,7 +3,8 @@
 import asyncio
 import json
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -13,13 +14,14 @@ from aiohttp import ClientSession, web
 from aiohttp.test_utils import TestServer
 
 from node.auth.oauth.setup import make_sign_on
-from node.auth.oauth.sign_on import REQUESTS_PER_S_MAX, SignOn
+from node.auth.oauth.sign_on import PLACES, REQUESTS_PER_S_MAX, SignOn
 from node.auth.oauth.tokens import MISSING_CLAIM_TEXT
-from node.config.settings import load
+from node.config.settings import ConfigError, load
 from node.management.http import access
 from node.management.http.server import build
 from node.management.http.sign_on import BODY_BYTES_MAX
 from node.runtime.rabbitmq_compat.sign_on import REDIRECT_PATH
+from node.session.access.token_scopes import Identity
 from tests.auth.oauth.signer import Signer
 from tests.management.status_source import FakeStatusSource
 
@@ -29,6 +31,7 @@ ISSUER = "https://id.test"
 REFRESH = {"grant_type": "refresh_token", "refresh_token": "r1"}
 CODE = {"grant_type": "authorization_code", "code": "c", "code_verifier": "v", "redirect_uri": "https://mq/"}
 TOKENS = {"access_token": "a2", "token_type": "Bearer", "refresh_token": "r2"}
+ACCEPTED_TOKEN = SIGNER.token(sub="accepted")
 
 
 class Answer(NamedTuple):
@@ -38,24 +41,36 @@ class Answer(NamedTuple):
 
 
 class RefusingSource(FakeStatusSource):
-    async def identify(self, user: str, password: str, address: str) -> str:
-        return MISSING_CLAIM_TEXT
+    async def identify(self, user: str, password: str, address: str) -> Identity | str:
+        return Identity("anna") if password == ACCEPTED_TOKEN else MISSING_CLAIM_TEXT
 
 
 @dataclass
 class Site:
-    """A node and its provider. `posts` has the form and the headers of each request for tokens."""
+    """A node and its provider. `posts` has the form and the headers of each request for tokens.
+
+    The provider answers about the refresh token "made-up" only after `ends_stall`.
+    """
 
     settings: dict[str, str] = field(default_factory=dict)
     metadata: dict[str, Any] = field(default_factory=dict)
     status: int = 200
     body: object = field(default_factory=lambda: TOKENS)
+    refusal_of: Callable[[Mapping[str, Any]], str | None] = lambda _form: None
+    ends_stall: asyncio.Event = field(default_factory=asyncio.Event)
     posts: list[tuple[dict[str, Any], Mapping[str, str]]] = field(default_factory=list)
 
     def ask(self, path: str, form: dict[str, str] | None = None, **headers: str) -> Answer:
         return asyncio.run(self._ask(path, form, headers))
 
     async def _ask(self, path: str, form: dict[str, str] | None, headers: dict[str, str]) -> Answer:
+        async with self.served() as node, ClientSession(headers=headers) as session:
+            method = "GET" if form is None else "POST"
+            answer = await session.request(method, node.make_url(path), data=form, allow_redirects=False)
+            return Answer(answer.status, await answer.text(), answer.headers)
+
+    @asynccontextmanager
+    async def served(self) -> AsyncIterator[TestServer]:
         provider = web.Application()
         provider.router.add_get("/.well-known/openid-configuration", self._describe)
         provider.router.add_post("/token", self._issue)
@@ -67,10 +82,8 @@ class Site:
                 "sso_issuer": str(server.make_url("/")),
             }
             app = build(RefusingSource(), sign_on=make_sign_on(load(None, settings | self.settings)))
-            async with TestServer(app) as node, ClientSession(headers=headers) as session:
-                method = "GET" if form is None else "POST"
-                answer = await session.request(method, node.make_url(path), data=form, allow_redirects=False)
-                return Answer(answer.status, await answer.text(), answer.headers)
+            async with TestServer(app) as node:
+                yield node
 
     async def _describe(self, request: web.Request) -> web.Response:
         url = f"http://{request.host}"
@@ -78,7 +91,12 @@ class Site:
         return web.json_response(usual | self.metadata)
 
     async def _issue(self, request: web.Request) -> web.Response:
-        self.posts.append((dict(await request.post()), request.headers))
+        form = dict(await request.post())
+        self.posts.append((form, request.headers))
+        if form.get("refresh_token") == "made-up":
+            await self.ends_stall.wait()
+        if error := self.refusal_of(form):
+            return web.json_response({"error": error}, status=400)
         return web.json_response(self.body, status=self.status)
 
 
@@ -105,6 +123,70 @@ def test_node_adds_the_secret_as_the_provider_takes_it() -> None:
     assert basic_form == REFRESH | {"resource": "mq"}
     assert headers["Authorization"] == f"Basic {b64encode(b'ui:top%3A%20secret').decode()}"
     assert form == basic_form | {"client_id": "ui", "client_secret": SECRET}
+
+
+@pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
+@pytest.mark.parametrize("offered", [[], ["client_secret_basic", "client_secret_post"]])
+def test_setting_chooses_how_the_secret_is_sent(method: str, offered: list[str]) -> None:
+    settings = {"sso_client_secret": SECRET, "sso_client_auth_method": method}
+    site = Site(settings, {"token_endpoint_auth_methods_supported": offered})
+    site.ask("/sso/token", REFRESH)
+    [(form, headers)] = site.posts
+    assert ("client_secret" in form) == (method == "client_secret_post")
+    assert ("Authorization" in headers) == (method == "client_secret_basic")
+
+
+def test_method_without_a_secret_is_refused() -> None:
+    with pytest.raises(ConfigError, match="needs sso_client_secret"):
+        load(None, {"sso_client_auth_method": "client_secret_post"})
+
+
+@pytest.mark.parametrize(
+    ("scopes", "errors", "sent", "status"),
+    [
+        ("api://mq/use", {None: "invalid_request"}, ["openid api://mq/use"], 200),
+        ("mq/.default", {None: "invalid_request"}, ["openid mq/.default"], 200),
+        ("api://mq/use", {"openid api://mq/use": "invalid_scope"}, ["openid api://mq/use", None], 200),
+        ("mq.read:*/*", {}, [None], 200),
+        ("use", {None: "invalid_request"}, [None, "openid use"], 200),
+        ("use", {None: "invalid_grant"}, [None], 400),
+        ("use", {None: "invalid_request", "openid use": "invalid_request"}, [None, "openid use"], 400),
+    ],
+)
+def test_renewal_names_the_scopes_where_the_provider_needs_them(
+    scopes: str, errors: dict[str | None, str], sent: list[str | None], status: int
+) -> None:
+    site = Site({"sso_scopes": scopes}, refusal_of=lambda form: errors.get(form.get("scope")))
+    assert site.ask("/sso/token", REFRESH).status == status
+    assert [form.get("scope") for form, _ in site.posts] == sent
+
+
+def test_strangers_are_refused_at_once_and_displace_nobody_who_is_logged_in() -> None:
+    """They make up their addresses, and hold all their places until the test ends."""
+    site = Site(refusal_of=lambda form: "invalid_grant" if form["refresh_token"] == "made-up" else None)
+
+    async def run() -> None:
+        async with site.served() as node, ClientSession() as session:
+
+            async def renew(token: str, headers: dict[str, str]) -> int:
+                form = REFRESH | {"refresh_token": token}
+                return (await session.post(node.make_url("/sso/token"), data=form, headers=headers)).status
+
+            assert await renew("r1", {}) == 200
+            flood = [
+                asyncio.create_task(renew("made-up", {"X-Forwarded-For": f"192.0.2.{number}"}))
+                for number in range(PLACES.running + PLACES.waiting + 1)
+            ]
+            assert await next(asyncio.as_completed(flood)) == 503
+            assert await renew("r2", {}) == 200
+            assert await renew("of another node", {"Authorization": f"Bearer {ACCEPTED_TOKEN}"}) == 200
+            forged = {"Authorization": f"Bearer {SIGNER.token()}", "X-Forwarded-For": "192.0.2.255"}
+            assert await renew("r1", forged) == 503
+            for each in flood:
+                each.cancel()
+            site.ends_stall.set()
+
+    asyncio.run(run())
 
 
 @pytest.mark.parametrize(("secret", "origin"), [("", "https://mq"), (SECRET, None)])

@@ -2,13 +2,17 @@
 
 import asyncio
 import socket
+from base64 import b64encode
 from collections.abc import AsyncIterator
-from contextlib import ExitStack, asynccontextmanager, closing
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 
 import pytest
 import uvloop
 from aiohttp import web
 
+from node.auth.http_login import IS_LOGGED_IN_KEY
+from node.auth.oauth.tokens import TOKEN_CHARS_MAX
+from node.broker.metadata.records import NAME_SIZE_MAX
 from node.cli import waiting
 from node.cli.api_client import ApiClient
 from node.cli.http_client import Unavailable
@@ -31,6 +35,8 @@ class Scene:
         self.port, self._stack = self.listening.getsockname()[1], stack
 
     async def _work(self, request: web.Request) -> web.Response:
+        if "Authorization" in request.headers:
+            request[IS_LOGGED_IN_KEY] = True
         self.begun.set()
         await self.may_end.wait()
         try:
@@ -50,8 +56,14 @@ class Scene:
         self._stack.enter_context(closing(writer)).write(sent)
         return reader
 
-    async def ask(self, length: int = 0, body: bytes = b"") -> asyncio.StreamReader:
-        head = b"POST /api/work HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n" % length
+    async def ask(
+        self, length: int = 0, body: bytes = b"", header: bytes = b"Accept: */*"
+    ) -> asyncio.StreamReader:
+        self.begun.clear()
+        head = b"POST /api/work HTTP/1.1\r\nHost: localhost\r\n%s\r\nContent-Length: %d\r\n\r\n" % (
+            header,
+            length,
+        )
         reader = await self.connect(head + body)
         await self.begun.wait()
         return reader
@@ -122,6 +134,37 @@ def test_silent_connections_do_not_evict_a_request(monkeypatch: pytest.MonkeyPat
             assert await silent[0].read() == b""
             scene.may_end.set()
             assert b"200" in await reader.readline()
+
+    uvloop.run(run())
+
+
+@pytest.mark.parametrize("header", [b"Authorization: Bearer right", b"X-Forwarded-For: 192.0.2.7"])
+def test_requests_of_a_stranger_evict_only_its_own(monkeypatch: pytest.MonkeyPatch, header: bytes) -> None:
+    monkeypatch.setattr(file_descriptors, "HTTP_CONNECTIONS_MAX", 4)
+
+    async def run() -> None:
+        async with served() as scene:
+            reader = await scene.ask(header=header)
+            flood = [await scene.ask() for _ in range(8)]
+            assert await flood[0].read() == b""
+            scene.may_end.set()
+            assert b"200" in await reader.readline()
+
+    uvloop.run(run())
+
+
+def test_longest_token_fits_into_a_header_but_a_head_is_bounded() -> None:
+    login = b64encode(("\N{RABBIT}" * NAME_SIZE_MAX + ":" + "t" * TOKEN_CHARS_MAX).encode())
+
+    async def run() -> None:
+        async with served() as scene:
+            scene.may_end.set()
+            head = b"GET /api/work HTTP/1.1\r\nHost: localhost\r\n"
+            reader = await scene.connect(head + b"Authorization: Basic %s\r\n\r\n" % login)
+            assert b"200" in await reader.readline()
+            endless = await scene.connect(head + b"Cookie: %s\r\n" % login * 10)
+            with suppress(ConnectionResetError):
+                assert await asyncio.wait_for(endless.read(), http.CLIENT_WAIT_S_MAX / 2) == b""
 
     uvloop.run(run())
 

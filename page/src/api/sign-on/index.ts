@@ -32,11 +32,11 @@ export async function resume(): Promise<void> {
 }
 
 /** The login of this tab has already ended. */
-export async function end(grant: Grant): Promise<void> {
+export async function end(grant: Grant, authorization: string): Promise<void> {
   tell({ kind: "end", id: grant.id });
   if (grant.refreshToken !== undefined) {
     // The node logs a failure, and the logout at the provider must happen all the same.
-    const revoked = revoke(grant.refreshToken).catch(() => undefined);
+    const revoked = revoke(grant.refreshToken, authorization).catch(() => undefined);
     await Promise.race([revoked, new Promise((resolve) => setTimeout(resolve, REVOCATION_TIMEOUT_MS))]);
   }
   const url = logoutUrl(grant);

@@ -39,24 +39,24 @@ export async function redeem({ settings, state, nonce, verifier }: Attempt, answ
   const client = { client_id: settings.client_id };
   try {
     const checked = oauth.validateAuthResponse(provider, client, answer, state);
-    const response = await oauth.authorizationCodeGrantRequest(provider, client, oauth.None(), checked, redirectUri(settings), verifier, RELAYED);
+    const response = await oauth.authorizationCodeGrantRequest(provider, client, oauth.None(), checked, redirectUri(settings), verifier, relayed(""));
     return await oauth.processAuthorizationCodeResponse(provider, client, response, { expectedNonce: nonce });
   } catch (error) {
     throw explained(error, provider.issuer);
   }
 }
 
-export async function refresh({ provider, client_id }: SignOnSettings, refreshToken: string): Promise<Tokens> {
+export async function refresh({ provider, client_id }: SignOnSettings, refreshToken: string, authorization: string): Promise<Tokens> {
   try {
-    const response = await oauth.refreshTokenGrantRequest(provider, { client_id }, oauth.None(), refreshToken, RELAYED);
+    const response = await oauth.refreshTokenGrantRequest(provider, { client_id }, oauth.None(), refreshToken, relayed(authorization));
     return await oauth.processRefreshTokenResponse(provider, { client_id }, response);
   } catch (error) {
     throw explained(error, provider.issuer);
   }
 }
 
-export async function revoke(refreshToken: string): Promise<void> {
-  await signOnRequest("revoke", new URLSearchParams({ token: refreshToken }));
+export async function revoke(refreshToken: string, authorization: string): Promise<void> {
+  await signOnRequest("revoke", new URLSearchParams({ token: refreshToken }), authorization);
 }
 
 /** null: the provider has no logout. */
@@ -67,10 +67,12 @@ export function logoutUrl({ settings, idToken }: Grant): URL | null {
 }
 
 /** The node has checked the scheme of the endpoint, which may be http on its own machine. */
-const RELAYED: oauth.TokenEndpointRequestOptions = {
-  [oauth.customFetch]: (_url, { body }) => signOnRequest("token", body),
-  [oauth.allowInsecureRequests]: true,
-};
+function relayed(authorization: string): oauth.TokenEndpointRequestOptions {
+  return {
+    [oauth.customFetch]: (_url, { body }) => signOnRequest("token", body, authorization),
+    [oauth.allowInsecureRequests]: true,
+  };
+}
 
 function redirectUri(settings: SignOnSettings): string {
   return HOME + settings.redirect_path;

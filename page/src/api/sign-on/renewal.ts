@@ -74,7 +74,7 @@ async function spend(stale: Grant): Promise<void> {
   let tokens: Tokens;
   try {
     if (stale.refreshToken === undefined) throw new SignOnNotice("noRefresh");
-    tokens = await refresh(stale.settings, stale.refreshToken);
+    tokens = await refresh(stale.settings, stale.refreshToken, login.value!.authorization);
   } catch (error) {
     if (error instanceof ApiError && error.status !== 400) throw error;
     if (isCurrent(stale)) giveUp(error as Error);
