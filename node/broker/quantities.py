@@ -121,6 +121,12 @@ _WRITERS: Final[dict[str, Callable[[str], int | str]]] = {
 """By `Values.kind`. Each raises ValueError."""
 
 
+def spell_milliseconds(name: str, value: Any) -> str:
+    """As `spell_argument`, but only for a duration that is stored as a bare number."""
+    row = QUEUE_ARGUMENTS.get(name) or QUEUE_ARGUMENTS.get(argument_of_policy_key(name))
+    return spell_argument(name, value) if row is not None and row.values.kind == "ms" else ""
+
+
 def spell_argument(name: str, value: Any) -> str:
     """What a duration, size or rate means, in words: "10 months", "10 GiB", "600 per minute". Else empty.
 

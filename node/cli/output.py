@@ -8,9 +8,11 @@ import re
 import shutil
 import sys
 import textwrap
-import unicodedata
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
+
+from node.cli.table_layout import EMPTY, align, display_width, fit
+lazy from node.cli.times import spell_times
 
 Item = Mapping[str, Any]
 """An entity as the API returns it."""
@@ -39,14 +41,22 @@ def show_list(items: Sequence[Item], columns: Mapping[str, str], *, of: str) -> 
 
     `columns` maps header to field; a dot leads into a field, as in `message_stats.publish`.
     """
-    rows = [[format_cell(get_dotted_field(item, field)) for field in columns.values()] for item in items]
+    rows = [
+        [_format_field(field, get_dotted_field(item, field)) for field in columns.values()] for item in items
+    ]
     print(table(list(columns), rows) if rows else f"no {of}", flush=True)
 
 
 def show_item(item: Item) -> None:
     """Print the fields of one entity that are set, one a line, by the names that `--columns` takes."""
-    rows = [[name, format_cell(value)] for name, value in _flatten(item) if format_cell(value) != "-"]
+    rows = [
+        [name, _format_field(name, value)] for name, value in _flatten(item) if format_cell(value) != EMPTY
+    ]
     print(table(["FIELD", "VALUE"], rows), flush=True)
+
+
+def _format_field(field: str, value: object) -> str:
+    return format_cell(spell_times(field, value) if is_terminal() else value)
 
 
 def _flatten(item: Item, prefix: str = "") -> Iterator[tuple[str, object]]:
@@ -68,7 +78,7 @@ def get_dotted_field(item: Item, field: str) -> object:
 def format_cell(value: object) -> str:
     """Write a value for a person, in one line."""
     if value is None or value in ("", [], {}):
-        return "-"
+        return EMPTY
     if isinstance(value, bool):
         return "yes" if value else "no"
     if isinstance(value, float):
@@ -86,15 +96,14 @@ def format_count(number: int, noun: str, spec: str = ",") -> str:
 
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """At a terminal it fits the width. A pipe gets one line for each row."""
     lines = [[printable(text) for text in line] for line in [header, *rows]]
-    widths = [max(display_width(line[column]) for line in lines) for column in range(len(header))]
-    return "\n".join(
-        "  ".join(
-            text + " " * (column_width - display_width(text))
-            for text, column_width in zip(line, widths, strict=True)
-        ).rstrip()
-        for line in lines
-    )
+    return "\n".join(fit(lines[0], lines[1:], terminal_columns()) if is_terminal() else align(lines))
+
+
+def is_terminal() -> bool:
+    """Whether a person reads the output, and no script."""
+    return sys.stdout is not None and sys.stdout.isatty()
 
 
 def terminal_columns() -> int:
@@ -133,11 +142,3 @@ def without_passwords(text: str) -> str:
     text = re.sub(r"(?s)(PRIVATE KEY-----).+", r"\1***", text)
     text = re.sub(r'(://[^:"\s]*:)(?:[^"\\]|\\.)*@', r"\1***@", text.replace("\\/", "/"))
     return re.sub(r'([?&]password=)[^&"]*', r"\1***", text)
-
-
-def display_width(text: str) -> int:
-    """How many columns of a terminal the text takes."""
-    if text.isascii():
-        return len(text)
-    wide = sum(unicodedata.east_asian_width(each) in "WF" for each in text)
-    return len(text) + wide - sum(unicodedata.combining(each) > 0 for each in text)

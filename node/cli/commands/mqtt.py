@@ -11,7 +11,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_list_command, allow_empty, count
 from node.cli.commands.mosquitto import add_import
 from node.cli.listing import show_fields
-from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
+from node.cli.output import Item, is_terminal, print_line, print_note, show_item, show_json, show_list
 from node.cli.quantities import duration_s
 from node.cli.watching import PAYLOAD_BYTES_MAX, add_watch_options, watch
 from node.config.input_files import MESSAGE, read_standard_input
@@ -97,7 +97,10 @@ def _add_list_commands(group: Commands) -> None:
 
 def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
     if options.client_id is None:
-        show_fields(options, _fetch_all_pages(api, options, "sessions"), _SESSION_COLUMNS, of="sessions")
+        columns = _SESSION_COLUMNS
+        if is_terminal():  # there each value has its own unit
+            columns = {header.removesuffix(" S"): field for header, field in columns.items()}
+        show_fields(options, _fetch_all_pages(api, options, "sessions"), columns, of="sessions")
         return
     session = api.get("mqtt", "sessions", options.vhost or "/", options.client_id)
     if options.json:

@@ -8,7 +8,8 @@ from collections.abc import Sequence
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError
-from node.cli.output import Item, format_cell, get_dotted_field, printable, table
+from node.cli.output import Item, format_cell, get_dotted_field, printable, shorten, terminal_columns
+from node.cli.table_layout import align
 
 REFRESH_MS = 2000
 HEAD_LINES = 5
@@ -20,6 +21,9 @@ SORT_BY_HOTKEY = {
     "u": ("unacked", "messages_unacknowledged"),
     "n": ("name", "name"),
 }
+NUMBERS_COLUMNS = 64
+"""What the columns behind the name of a queue usually take."""
+NAME_COLUMNS_MIN = 20
 _COLUMNS = {
     "QUEUE": "name",
     "VHOST": "vhost",
@@ -111,11 +115,12 @@ def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
         + ", ".join(f"{rate} {name}" for name, rate in rates.items()),
         f"sorted by {order}; q ends",
         "",
-        *table(
-            list(_COLUMNS),
-            [
-                [format_cell(get_dotted_field(queue, field)) for field in _COLUMNS.values()]
-                for queue in queues
-            ],
-        ).split("\n"),
+        *align([list(_COLUMNS), *map(_row, queues)]),
     ]
+
+
+def _row(queue: Item) -> list[str]:
+    """A row has only one line here, and a long name must not push the numbers off the screen."""
+    cells = [format_cell(get_dotted_field(queue, field)) for field in _COLUMNS.values()]
+    name_columns = max(terminal_columns() - NUMBERS_COLUMNS, NAME_COLUMNS_MIN)
+    return [shorten(cells[0], name_columns), *[shorten(cell, NAME_COLUMNS_MIN) for cell in cells[1:]]]
