@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from node.cli.output import Item, format_count, print_note
 from node.cli.same_cluster import SameCluster
+lazy from node.broker.quantities import spell_milliseconds
 
 NAMES_MAX: Final = 5
 LINES_MAX: Final = 10
@@ -34,7 +35,7 @@ def describe_effects(outcome: Item, cluster: SameCluster, *, is_preview: bool) -
     verb = "would change" if is_preview else "changed"
     for change in changed[:LINES_MAX]:
         settings = [
-            f"{each['key']} {_shown(each['before'])} -> {_shown(each['after'])}"
+            f"{each['key']} {_shown(each['key'], each['before'])} -> {_shown(each['key'], each['after'])}"
             for each in change["settings"]
         ]
         yield f"{verb} {_subject(change)}: {', '.join(settings)}"
@@ -72,5 +73,7 @@ def _subject(group: Item) -> str:
     return text if group["vhost"] == "/" else f"{text} in the virtual host {group['vhost']!r}"
 
 
-def _shown(value: Any) -> str:
+def _shown(key: str, value: Any) -> str:
+    if words := spell_milliseconds(key, value):
+        return words
     return "none" if value is None else value if isinstance(value, str) and value else json.dumps(value)

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Callable, Mapping, Sequence
 
 from node.cli.api_client import ApiClient
-from node.cli.output import Item, show_json, show_list
+from node.cli.output import Item, print_note, show_json, show_list
 
 _COLUMNS_HIDDEN_IF_EMPTY = {"messages_delayed", "held_by"}
 """Scripts take the last column, so these appear only when a row has a value."""
@@ -45,8 +45,12 @@ def show(
     """`columns`: header to field, unless --columns is given. `derived` gives the fields that only the table has."""
     if options.json:
         show_json(items)
-    else:
-        show_list([{**item, **derived(item)} for item in items], chosen_columns(options, columns), of=of)
+        return
+    rows = [{**item, **derived(item)} for item in items]
+    show_list(rows, chosen_columns(options, columns), of=of)
+    for field in chosen_columns(options, {}).values():
+        if rows and not any(field.partition(".")[0] in row for row in rows):
+            print_note(f"no row has the field {field!r}: --json without --columns shows the fields")
 
 
 def chosen_columns(options: argparse.Namespace, default: Mapping[str, str]) -> Mapping[str, str]:

@@ -13,6 +13,7 @@ from node.broker.argument_tables import decode_table
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import FEDERATION_KEYS
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
+from node.broker.quantities import spell_milliseconds
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, rate_interval_ns
 from node.broker.queues.dedup_summary import DISPLACED_IDS_MAX, DISPLACED_MS, IDS_MAX, IDS_WITH_WINDOW_MAX
 from node.broker.queues.move_room import has_length_limit
@@ -344,7 +345,7 @@ def _age_warnings(old: Settings, new: Settings, held: QueueStats | None, now_ms:
     if _is_limit_lowered(old.ttl_ms, new.ttl_ms):
         oldest_ms = held and held.oldest_s and held.oldest_s * 1000
         yield from _outlived(
-            f"message-ttl {new.ttl_ms:,}", new.ttl_ms, oldest_ms, now_ms, "messages are {fate}"
+            f"message-ttl {format_duration(new.ttl_ms)}", new.ttl_ms, oldest_ms, now_ms, "messages are {fate}"
         )
     if new.is_stream and _is_limit_lowered(old.retention_ms or -1, new.retention_ms or -1):
         oldest_ms = held and read_row(StreamStats, held.stream).first_ms
@@ -386,7 +387,8 @@ def _retry_losses(old: Settings, new: Settings, held: QueueStats | None) -> Iter
         ),
     ):
         if _is_limit_lowered(was, now):
-            text = f"{key} {now:,}: any messages that wait for a retry and {excess} are {{fate}} when they are due"
+            limit = spell_milliseconds(key, now) or f"{now:,}"
+            text = f"{key} {limit}: any messages that wait for a retry and {excess} are {{fate}} when they are due"
             yield _Loss(text, Doomed(reason))
 
 
@@ -394,7 +396,9 @@ def _expiry_warnings(old: Settings, new: Settings, held: QueueStats | None) -> I
     """A queue with a consumer is in use."""
     if not _is_limit_lowered(old.expires_ms or -1, new.expires_ms or -1):
         return
-    text = f"expires {new.expires_ms:,}: unless it is used within {format_duration(new.expires_ms)}, it is deleted with"
+    text = (
+        f"expires {format_duration(new.expires_ms)}: unless it is used within that time, it is deleted with"
+    )
     if held is None:
         yield f"{text} any messages"
     elif not held.consumers:

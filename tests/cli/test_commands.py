@@ -68,7 +68,7 @@ def test_default_user_logs_in_within_the_container_of_a_node(
             "bindings add shop orders --key a.*",
             'POST /api/bindings/%2F/e/shop/q/orders {"routing_key": "a.*", "arguments": {}}',
         ),
-        ("vhosts add shop", 'PUT /api/vhosts/shop {"description": ""}'),
+        ("vhosts add shop", "PUT /api/vhosts/shop {}"),
         ("vhosts protect shop", "POST /api/vhosts/shop/deletion/protection {}"),
         ("vhosts unprotect shop", "DELETE /api/vhosts/shop/deletion/protection"),
         (

@@ -112,8 +112,10 @@ def _binding_api_path(options: argparse.Namespace) -> tuple[str, ...]:
 
 
 def _bind(api: ApiClient, options: argparse.Namespace) -> None:
-    api.post(
-        *_binding_api_path(options), body={"routing_key": options.key, "arguments": dict(options.argument)}
+    api.change(
+        "POST",
+        *_binding_api_path(options),
+        body={"routing_key": options.key, "arguments": dict(options.argument)},
     )
     print_line(f"{options.destination} is bound to {options.exchange}")
 

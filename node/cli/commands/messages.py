@@ -82,7 +82,9 @@ def _publish(api: ApiClient, options: argparse.Namespace) -> None:
         "payload": b64encode(body).decode(),
         "payload_encoding": "base64",
     }
-    response = api.post("exchanges", options.vhost or "/", options.exchange, "publish", body=message)
+    response = api.change(
+        "POST", "exchanges", options.vhost or "/", options.exchange, "publish", body=message
+    )
     if response["routed"]:
         print_line("message sent")
     elif options.exchange == DEFAULT_EXCHANGE:

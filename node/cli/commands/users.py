@@ -8,8 +8,8 @@ from node.cli.destructive import add_yes, confirm_loss_of_rights
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.cli.passwords import read_password
+from node.user_tags import KNOWN_TAGS
 
-TAGS = ("administrator", "monitoring", "policymaker", "management", "impersonator", "standby", "protected")
 _COLUMNS = {"USER": "name", "TAGS": "tags", "LIMITS": "limits"}
 
 
@@ -21,7 +21,7 @@ def add_users(commands: Commands) -> None:
         group, "change", _change, "give a user a new password; or with --tag, other tags",
         "anna --tag monitoring --tag policymaker", of="user",
     )  # fmt: skip
-    tags = f"{', '.join(TAGS)}; may be repeated"
+    tags = f"{', '.join(KNOWN_TAGS)}; may be repeated"
     add.add_argument("--tag", action="append", default=[], help=tags)
     allow_empty(
         change.add_argument(

@@ -2,7 +2,7 @@
 
 import argparse
 
-from node.cli.api_client import ApiClient
+from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import Commands, add_command, add_group, allow_empty
 from node.cli.changes import make_change_command
 from node.cli.output import print_line
@@ -29,7 +29,7 @@ def add_vhosts(commands: Commands) -> None:
     group = add_group(commands, "vhosts", _COLUMNS, "list virtual hosts, or change them")
     add = add_command(group, "add", _add, "create a virtual host", "shop")
     add.add_argument("vhost", help="name of the virtual host")
-    allow_empty(add.add_argument("--description", default="", metavar="TEXT", help="what it is for"))
+    allow_empty(add.add_argument("--description", metavar="TEXT", help="what it is for"))
     for word, run, text in (
         ("delete", _DELETE_COMMAND, "delete a virtual host with all that is in it"),
         ("protect", _PROTECT_COMMAND, "protect a virtual host from deletion"),
@@ -39,5 +39,5 @@ def add_vhosts(commands: Commands) -> None:
 
 
 def _add(api: ApiClient, options: argparse.Namespace) -> None:
-    is_new = api.put("vhosts", options.vhost, body={"description": options.description})
+    is_new = api.put("vhosts", options.vhost, body=without_unset({"description": options.description}))
     print_line(f"virtual host {options.vhost} {'added' if is_new else 'was there already'}")

@@ -4,8 +4,9 @@ A dry run, and a change with `effects=true`, have the whole outcome as their bod
 """
 
 import logging
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from itertools import islice
 from typing import Any, Final
 
 from pydantic import Field
@@ -15,6 +16,7 @@ from node.management.api.request import ApiRequest
 from node.management.consequences import Consequence
 from node.management.effects.outcome import Outcome, find_outcome
 from node.management.effects.overrides import Override
+from node.management.effects.prerequisites import find_missing_upstreams
 from node.management.effects.proposal import ProposedChanges
 
 HEADER: Final = "Warren-Warning"
@@ -55,6 +57,7 @@ async def report_effects(
 async def _admitted_outcome(request: ApiRequest, proposal: ProposedChanges) -> Outcome:
     outcome = await find_outcome(request.view, request.node.stats, proposal)
     request.node.changes.check_room(outcome.growth_bytes)
+    outcome.warnings += find_missing_upstreams(request.metadata, proposal)
     return outcome
 
 
@@ -71,6 +74,11 @@ def add_warnings(request: ApiRequest, outcome: Outcome) -> list[str]:
         lines.append(f"and {rest:,} more; a dry run before a change lists all")
     request.response_headers.extend((HEADER, line) for line in lines)
     return lines
+
+
+def warn(request: ApiRequest, texts: Iterable[str]) -> None:
+    """For a change that has no dry run."""
+    request.response_headers.extend((HEADER, _fit_header(text)) for text in islice(texts, LISTED_MAX))
 
 
 def _warning_line(consequence: Consequence) -> str:

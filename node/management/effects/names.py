@@ -1,6 +1,7 @@
 """Arguments and policy keys that Warren does not act on: why, and which name may have been meant."""
 
 import re
+from collections.abc import Sequence
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import Final
@@ -50,6 +51,12 @@ def nearest_argument(name: str) -> str | None:
 
 def nearest_policy_key(key: str) -> str | None:
     return _nearest(key, _POLICY_KEYS) if len(key) <= COMPARED_CHARS_MAX else None
+
+
+def nearest_name(name: str, known: Sequence[str]) -> str | None:
+    """The one of `known` that is spelled most like it, if any is near."""
+    spelled = name[:COMPARED_CHARS_MAX].lower().replace("_", "-")
+    return next(iter(get_close_matches(spelled, known, n=1, cutoff=SIMILARITY_MIN)), None)
 
 
 @lru_cache(CACHED_NAMES_MAX)

@@ -11,6 +11,7 @@ from node.control.settings_admission import growth_bytes
 from node.management.consequences import Consequence, find_consequences, show_consequences
 from node.management.effects.missing_exchanges import missing_in_arguments, missing_in_proposal
 from node.management.effects.overrides import Override, OverrideFinder
+from node.management.effects.prerequisites import find_incomplete_keys
 from node.management.effects.proposal import ProposedChanges, Record, Touched, find_touched, noun_of
 from node.management.effects.settings import is_same_value, profile_of, settings_in_force
 from node.management.stats.cluster import ClusterStats
@@ -66,8 +67,11 @@ async def find_outcome(view: NodeView, stats: ClusterStats | None, proposal: Pro
     pairs: list[tuple[Record, Record]] = []
     groups: dict[Hashable, Change] = {}
     by_profiles: dict[Hashable, Change | None] = {}
+    used: set[tuple[str, bool, str]] = set()
     async for touched in find_touched(view.metadata, proposal):
-        before, after, _ = touched
+        before, after, matching = touched
+        if isinstance(after, QueueRecord):
+            used.update((each.vhost, each.is_operator, each.name) for each in matching)
         outcome.matched += 1
         finder.add(touched, proposal.updates)
         if before is None:
@@ -88,6 +92,11 @@ async def find_outcome(view: NodeView, stats: ClusterStats | None, proposal: Pro
         await yield_if_due()
     outcome.warnings = await find_consequences(view, stats, pairs, may_add_routes=proposal.may_add_routes)
     outcome.warnings += missing_in_proposal(view.metadata, proposal)
+    for policies in proposal.policies.values():
+        for policy in policies.values():
+            if policy is not None and (policy.vhost, policy.is_operator, policy.name) not in used:
+                outcome.warnings += find_incomplete_keys(policy)
+            await yield_if_due()
     await clear_cooperatively(pairs)
     return outcome
 

@@ -10,6 +10,7 @@ from node.broker.argument_tables import Arguments, decode_table
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS, RETAIN_ACKED_ARGUMENT
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
+from node.broker.quantities import spell_milliseconds
 from node.broker.queue_arguments import LIMIT_SORT_KEYS
 from node.errors import AmqpError
 from node.management.effects.proposal import Record, Touched, kind_of, noun_of, winner_of
@@ -163,9 +164,8 @@ class OverrideFinder:
                 continue
             source = _SOURCE_TEXTS[winner.source].format(winner.policy)
             limit = "the stricter " if f"x-{key}" in LIMIT_SORT_KEYS and kind_of(record) != "stream" else ""
-            reason = (
-                f"{name} {_shown(value)}{origin} is overridden: {source} sets {limit}{_shown(winner.value)}"
-            )
+            given, in_force = _shown(key, value), _shown(key, winner.value)
+            reason = f"{name} {given}{origin} is overridden: {source} sets {limit}{in_force}"
             override = self._group(record, reason, key)
             if override.by is None:
                 override.by = (winner.source, winner.policy)
@@ -259,6 +259,8 @@ def _title(policy: Policy) -> str:
     return _SOURCE_TEXTS["operator_policy" if policy.is_operator else "policy"].format(policy.name)
 
 
-def _shown(value: Any) -> str:
+def _shown(key: str, value: Any) -> str:
+    if words := spell_milliseconds(key, value):
+        return words
     text = value if isinstance(value, str) and value else json.dumps(value, default=repr)
     return text if len(text) <= VALUE_CHARS_MAX else f"{text[:VALUE_CHARS_MAX]}..."

@@ -18,6 +18,7 @@ from node.broker.queue_arguments import (
     parse_boolean,
 )
 from node.management.effects.names import is_known_from_rabbitmq, nearest_argument, unsupported_reason
+from node.management.effects.prerequisites import find_missing_prerequisite
 
 DORMANT_ARGUMENT_TEXT: Final = (
     "dormant, as it was declared before release 1.1: switch it on with `warren queues change` or a policy"
@@ -115,10 +116,8 @@ def _settings_of_queue(record: QueueRecord) -> EntitySettings:
             lost = [each for each in others if not is_same_value(key, each.value, setting.value)]
             found.in_force[key] = setting._replace(overrides=tuple(lost))
     if settings.has_unlimited_returns and "unlimited-returns" not in found.in_force:
-        implied = found.in_force["delayed-retry-type"]._replace(
-            name="unlimited-returns", value=True, overrides=()
-        )
-        found.in_force[implied.name] = implied
+        _, source = given["x-delayed-retry-type"][0]
+        found.in_force["unlimited-returns"] = Setting("unlimited-returns", True, source, names.get(source))
     found.ignored.extend(
         Setting(name, value, "argument", no_effect=DORMANT_ARGUMENT_TEXT)
         for name, value in record.arguments.items()
@@ -153,16 +152,14 @@ def _reasons(name: str, record: QueueRecord, effective: Arguments, settings: Set
         yield "only streams have it"
     if name not in effective:
         yield "the queue was declared before release 1.1: declare it anew"
-    if name == "x-dead-letter-routing-key" and not settings.dead_letters:
-        yield "it needs dead-letter-exchange"
+    if name == "x-dead-letter-routing-key" and not settings.dead_letters:  # its check would call it invalid
+        yield find_missing_prerequisite(name, settings)
     if row.values.check(effective[name], effective) is not None:
         yield "its value is not valid"
     if name in ("x-retain-acked", "x-retain-acked-bytes") and record.exclusive:
         yield "an exclusive queue retains nothing"
-    if name == "x-unique-until" and not settings.is_unique:
-        yield "it needs message-deduplication"
-    if name in ("x-delayed-retry-min", "x-delayed-retry-max") and settings.retry_type == "disabled":
-        yield "it needs delayed-retry-type"
+    if reason := find_missing_prerequisite(name, settings):
+        yield reason
     if name == "x-max-priority" and effective[name] and not settings.priority_max:
         yield "quorum-priorities takes its place"
     if name == "x-quorum-priorities" and effective[name] and not settings.has_quorum_priorities:

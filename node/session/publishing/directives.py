@@ -244,7 +244,7 @@ def _milliseconds(headers: Table, name: str, value_max: int) -> int:
     if isinstance(value, Timestamp):  # a moment in seconds, which is no duration
         time_ms = value * 1000 if name == "x-deliver-at" else 0
     else:
-        time_ms = _integer(value) or 0
+        time_ms = parse_integer(value) or 0
     if time_ms > value_max:
         raise PreconditionFailed(f"invalid {name} '{show(value)}': {{value_too_large,{time_ms}}}")
     return max(0, time_ms)
@@ -262,11 +262,11 @@ def _delivery_time_ms(headers: Table) -> int:
         )
         time_ms = next((each for each in exact if each // 1000 == value), value * 1000)
     else:
-        time_ms = _integer(value) or 0
+        time_ms = parse_integer(value) or 0
     return time_ms if 0 < time_ms <= DELIVER_AT_MS_MAX else 0
 
 
-def _integer(value: FieldValue) -> int | None:
+def parse_integer(value: FieldValue) -> int | None:
     if isinstance(value, bytes):
         value = value.decode("latin-1")
     if isinstance(value, str):

@@ -3,10 +3,13 @@ import type { Effects, Group, PolicyFix } from "../api/effects";
 import { t } from "../i18n";
 import { count } from "../i18n/format";
 import { Copy } from "./copy";
+import { Meaning } from "./meaning";
 import { Warnings } from "./warnings";
 
 const GROUPS_MAX = 50;
 const NAMES_MAX = 10;
+/** A smaller number of milliseconds or bytes is easy to read as it is. */
+const SPELLED_MIN = 1000;
 
 interface Props {
   of: Effects;
@@ -44,7 +47,7 @@ export function EffectsView({ of: { warnings = [], changed, overridden = [] }, o
             {changed.slice(0, GROUPS_MAX).map((change, number) => (
               <li key={number}>
                 {subject(change)}
-                {change.settings.map(({ key, before, after }) => <code key={key}>{key}: {shown(before)} → {shown(after)}</code>)}
+                {change.settings.map(({ key, before, after }) => <code key={key}>{key}: {shown(key, before)} → {shown(key, after)}</code>)}
               </li>
             ))}
           </ul>
@@ -66,6 +69,7 @@ function subject({ kind, vhost, names }: Group) {
   );
 }
 
-function shown(value: unknown): string {
-  return value === null ? t.value.admin.effects.unset : JSON.stringify(value);
+function shown(key: string, value: unknown) {
+  if (value === null) return t.value.admin.effects.unset;
+  return <>{JSON.stringify(value)}{typeof value === "number" && value >= SPELLED_MIN && <> <Meaning name={key} text={String(value)} /></>}</>;
 }

@@ -202,7 +202,7 @@ def _properties(value: Any) -> BasicProperties:
         if name == "headers":
             if each != [] and not isinstance(each, dict):
                 raise errors.bad_request("headers must be an object")
-            known[name] = each or {}
+            known[name] = _with_delay_in_ms(each or {})
         elif name in ("delivery_mode", "priority", "timestamp"):
             if type(each) is not int:
                 raise errors.bad_request(f"[not_int,{name}]")
@@ -212,6 +212,13 @@ def _properties(value: Any) -> BasicProperties:
             with suppress(ValueError):  # the publish refuses it
                 known[name] = str(parse_duration_ms(each))
     return BasicProperties(**known)
+
+
+def _with_delay_in_ms(headers: dict[str, Any]) -> dict[str, Any]:
+    if has_unit(delay := headers.get("x-delay")):
+        with suppress(ValueError):  # the publish warns of it
+            return headers | {"x-delay": parse_duration_ms(delay)}
+    return headers
 
 
 COMMA_SEPARATED: Final = BeforeValidator(_split_commas)

@@ -14,7 +14,9 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.access.users import find_user
 from node.management.api.responses.pagination import Listing
+from node.management.api.warnings import warn
 from node.management.definitions.accounts import PermissionRow, show_permission
+from node.management.effects.accounts import warn_of_lost_rights
 
 ADMIN = Tag.ADMINISTRATOR
 
@@ -68,12 +70,15 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
         for pattern in patterns:
             await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
         await request.require(await asyncio.to_thread(version_of_patterns, *patterns))
-        is_new = request.metadata.accounts.permission(user, vhost) is None
+        before = request.metadata.accounts.permission(user, vhost)
         await request.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",
             lambda request_id: changes.set_permissions(request_id, user, vhost, *patterns),
         )
-        return Created() if is_new else None
+        if before is None:
+            return Created()
+        warn(request, warn_of_lost_rights(before=before._asdict(), after=dict(body)))
+        return None
 
     async def delete(self, request: ApiRequest) -> None:
         """Revoke the user's access to the virtual host."""

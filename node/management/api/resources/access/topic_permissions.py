@@ -14,7 +14,9 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.access.permissions import list_permissions, user_and_vhost
 from node.management.api.responses.pagination import Listing
+from node.management.api.warnings import warn
 from node.management.definitions.accounts import show_permission
+from node.management.effects.accounts import warn_of_topic_permission
 
 ADMIN = Tag.ADMINISTRATOR
 Row = tuple[str, str, str, TopicPermission]
@@ -83,12 +85,14 @@ class TopicPermissionsOfUserInVhost(
         await request.require(
             await asyncio.to_thread(version_of_topic_patterns, write, read, user=user, vhost=vhost)
         )
-        is_new = all(row[2] != exchange for row in _of_user_in_vhost(request))
+        before = request.metadata.accounts.topic_permission(user, vhost, exchange)
         await request.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",
             lambda request_id: changes.set_topic_permission(request_id, user, vhost, exchange, write, read),
         )
-        return Created() if is_new else None
+        record = request.metadata.topology.exchange(vhost, exchange)
+        warn(request, warn_of_topic_permission(before, TopicPermission(write, read), record))
+        return Created() if before is None else None
 
     async def delete(self, request: ApiRequest) -> None:
         """Clear them for all exchanges."""

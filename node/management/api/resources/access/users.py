@@ -23,7 +23,8 @@ from node.management.api.protected_users import REFUSAL, REMEDY, ForceParams, is
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
-from node.management.api.warnings import HEADER
+from node.management.api.warnings import HEADER, warn
+from node.management.effects.accounts import warn_of_tags
 from node.management.effects.lockout import Account, find_lockout
 from node.management.effects.outcome import Outcome
 
@@ -102,11 +103,13 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
         name, body = request["user"], request.body(UserBody)
         salt, password_hash = await read_password(body)
         _check_unprotected(request)
-        is_new = request.metadata.accounts.user(name) is None
+        before = request.metadata.accounts.user(name)
+        is_new = before is None
         await request.change(
             f"user {name!r}: {'added' if is_new else 'changed'}, with the tags {list(body.tags)}",
             lambda request_id: changes.add_user(request_id, name, salt, password_hash, body.tags),
         )
+        warn(request, warn_of_tags(before=before.tags if before is not None else (), after=body.tags))
         return Created() if is_new else None
 
     @takes(query=ForceParams)

@@ -25,6 +25,8 @@ from node.management.api.resources.messages.search import SearchParams
 from node.management.api.resources.topology.exchanges import exchange_name
 from node.management.api.resources.topology.queues import find_queue, refuse_stream
 from node.management.api.resources.topology.route import BINDINGS_MAX, Route
+from node.management.api.warnings import warn
+from node.management.effects.routing import warn_of_message
 from node.management.stats.queue_reader import read_queues
 from node.message.channel_events import Disposition
 from node.message.field_types import shown_text
@@ -113,6 +115,7 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
             raise errors.bad_request(f"{error.reply_code} {error.reply_text}") from None
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
+        warn(request, warn_of_message(properties, [queue.settings for queue in route.queues]))
         answer: dict[str, Any] = {"routed": published.is_routed}
         if not route.is_random:
             answer["queues"] = [queue.name for queue in route.queues[:BINDINGS_MAX]]

@@ -1,6 +1,5 @@
 """`.../replay` and `.../retained`: deliver again, or drop, the acknowledged messages that a queue has retained."""
 
-import datetime as dt
 from functools import partial
 from hashlib import blake2b
 from typing import Any
@@ -20,6 +19,7 @@ from node.management.api.resources.topology.queues import refuse_stream
 from node.management.interfaces import UnansweredError
 from node.management.stats.queue_reader import read_queues
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
+from node.units import format_utc_time
 
 
 class ReplayBody(ExactModel):
@@ -62,8 +62,8 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         command = partial(start_replay, uid=record.uid, period=period)
         if body.dry_run:
             return await _dry_run(request, record, period)
-        until = "now" if body.until_ms is None else _format_time(body.until_ms)
-        text = f"replay what was acknowledged from {_format_time(body.since_ms)} to {until}"
+        until = "now" if body.until_ms is None else format_utc_time(body.until_ms)
+        text = f"replay what was acknowledged from {format_utc_time(body.since_ms)} to {until}"
         command = partial(command, token=_idempotency_token(body.id), by=request.caller.name)
         return _answer(await change_messages(request, record, text, command, action="replayed", count=int))
 
@@ -89,7 +89,7 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
         record = await authorized_queue(request, action="configure")
         refuse_stream(record, "truncate it")
         period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
-        until = "now" if until_ms is None else _format_time(until_ms)
+        until = "now" if until_ms is None else format_utc_time(until_ms)
         command = partial(drop_history, uid=record.uid, period=period)
         reply = await change_messages(
             request,
@@ -142,7 +142,3 @@ def _answer(reply: object) -> dict[str, Any]:
     if reply is Rejection.IN_USE:
         raise errors.ApiError(409, "conflict", "a replay of this queue is running: wait for it, or cancel it")
     return {"messages": 0 if isinstance(reply, Rejection) else reply}  # its shard has no such queue yet
-
-
-def _format_time(ms: int) -> str:
-    return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).isoformat()

@@ -20,6 +20,8 @@ from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.exchanges import exchange_name, find_exchange
 from node.management.api.resources.topology.queues import find_queue
 from node.management.api.responses.pagination import Listing, rows_needed, search_text
+from node.management.api.warnings import warn
+from node.management.effects.routing import warn_of_binding
 from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively
 
@@ -109,6 +111,8 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
             if is_event_exchange(request.vhost, source) or is_event_exchange(request.vhost, target):
                 raise errors.not_allowed(error.text) from None
             raise
+        if (exchange := request.metadata.topology.exchange(request.vhost, source)) is not None:
+            warn(request, warn_of_binding(exchange.type, routing_key, arguments))
         key = properties_key(routing_key, arguments, request.node.key_style)
         return Created(f"{quote_plus(target)}/{quote(key, safe='~')}")
 

@@ -21,6 +21,7 @@ from node.management.definitions.unsupported import ignored_exchange_arguments
 from node.management.effects.missing_exchanges import missing_in_arguments
 from node.management.effects.outcome import Outcome
 from node.management.effects.overrides import Override
+from node.management.effects.routing import warn_of_misspelt_alternate
 from node.management.finding import Finding
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import exchange_stats
@@ -125,10 +126,11 @@ class ExchangeDryRun(Resource, path="dry-run/exchanges/{vhost}/{exchange}", serv
 
 def _outcome_of_declaration(request: ApiRequest, body: ExchangeBody) -> Outcome:
     vhost, name = request.vhost, exchange_name(request)
-    ignored = [
-        Override("exchange", vhost, Finding(reason), names=[name])
-        for reason in ignored_exchange_arguments(body.type, body.arguments)
+    reasons = [
+        *ignored_exchange_arguments(body.type, body.arguments),
+        *warn_of_misspelt_alternate(body.arguments),
     ]
+    ignored = [Override("exchange", vhost, Finding(reason), names=[name]) for reason in reasons]
     missing = missing_in_arguments(request.metadata, "exchange", vhost, name, body.arguments)
     return Outcome(1, overridden=ignored, warnings=list(missing))
 

@@ -20,6 +20,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.topology.queues import find_queue
 from node.system.cooperative import filter_cooperatively
+from node.units import format_utc_time
 
 QUEUES_AT_ONCE: Final = 200
 STREAMS_AT_ONCE: Final = 4
@@ -88,9 +89,9 @@ async def _forget(request: ApiRequest, what: RememberedState, before_ms: int = 0
     vhost, name = request.path.get("vhost", ""), request.path.get("queue", "")
     kind = "stream" if is_of_streams else "queue"
     place = (f"{kind} {name!r}" if name else f"all {kind}s") + (f" in vhost {vhost!r}" if vhost else "")
-    text = (
-        f"{place}: forget the {_STATE_LABELS[what]}" + f" last used before time {before_ms}" * is_of_streams
-    )
+    text = f"{place}: forget the {_STATE_LABELS[what]}"
+    if is_of_streams:
+        text += f" last used before {format_utc_time(before_ms)}"
     replies = await request.node.changes.submit_to_queues(
         request.caller,
         Detail("queue", f"{what.name.lower()}_forgotten", vhost, name, text),

@@ -41,7 +41,11 @@ LOSSES = [
     ({"max-length-bytes": 99}, {"max-length-bytes": 4}, "it has 12 bytes"),
     (REFUSING, {"max-length": 1}, "2 of its 3 messages are dropped"),
     (REFUSING | OTHER, OTHER, "overflow reject-publish ends"),
-    ({"message-ttl": 900_000}, {"message-ttl": 100}, "message-ttl 100: older messages are dropped"),
+    (
+        {"message-ttl": 900_000},
+        {"message-ttl": 100},
+        "message-ttl 100 milliseconds: older messages are dropped",
+    ),
     (None, {"expires": 900_000}, "deleted with its messages; it has 3"),
     (DEAD, OTHER, "dead-letter-exchange ends"),
     (DEAD | DISCARDING, {"dead-letter-exchange": "typo"} | DISCARDING, "no exchange 'typo'"),
