@@ -11,7 +11,7 @@ import textwrap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from node.cli.table_layout import EMPTY, align, display_width, fit
+lazy from node.cli.table_layout import EMPTY, align, display_width, fit
 lazy from node.cli.times import spell_times
 
 Item = Mapping[str, Any]

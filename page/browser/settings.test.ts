@@ -26,6 +26,12 @@ async function save(): Promise<void> {
   await page.getByText("Saved.").waitFor();
 }
 
+async function confirmAfterWarning(text: string): Promise<void> {
+  const dialog = page.getByRole("dialog");
+  await dialog.getByText(text).first().waitFor();
+  await dialog.getByRole("button", { name: "Make the change" }).click();
+}
+
 async function cancelAfterWarning(text: string): Promise<void> {
   await page.getByRole("dialog").getByText(text).waitFor();
   await button("Cancel").click();
@@ -109,7 +115,9 @@ test("federation and an empty key can be set, and an unknown key removed", async
   await button("Remove ha-mode").click();
   await field("federation-upstream-set").fill("all");
   await field("dead-letter-routing-key").fill('""');
-  await save();
+  await button("Save").click();
+  await confirmAfterWarning("until there is an upstream");
+  await page.getByText("Saved.").waitFor();
   assert.deepEqual(await definition("old"), { "ha-params": 2, "federation-upstream-set": "all", "dead-letter-routing-key": "" });
 });
 
@@ -195,6 +203,7 @@ test("a policy for quorum queues takes an overflow and the default exchange", as
   await field("overflow").selectOption("reject-publish");
   await field("dead-letter-exchange").fill('""');
   await button("Save").click();
+  await confirmAfterWarning("it needs max-length");
   await page.getByRole("heading", { name: "quorum" }).waitFor();
   assert.deepEqual(await definition("quorum"), { overflow: "reject-publish", "dead-letter-exchange": "" });
 });

@@ -9,7 +9,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError
 from node.cli.output import Item, format_cell, get_dotted_field, printable, shorten, terminal_columns
-from node.cli.table_layout import align
+lazy from node.cli.table_layout import align
 
 REFRESH_MS = 2000
 HEAD_LINES = 5

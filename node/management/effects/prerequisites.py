@@ -18,11 +18,16 @@ _RETRY_MAX: Final = "x-delayed-retry-max"
 
 
 def find_missing_upstreams(metadata: MetadataMachine, proposal: ProposedChanges) -> Iterator[Consequence]:
-    """Not for an import, which may bring the upstreams with it."""
+    """Of the keys that change. Not for an import, which may bring the upstreams with it."""
     for vhost, policies in proposal.policies.items():
         upstreams = [each.name for each in metadata.parameters.in_vhost(vhost) if each.component == UPSTREAM]
         for policy in filter(None, policies.values()):
-            key = next((key for key in FEDERATION_KEYS if key in policy.definition), None)
+            stored = metadata.policies.get(vhost, policy.name, is_operator=policy.is_operator)
+            former = stored.definition if stored is not None else {}
+            key = next(
+                (key for key in FEDERATION_KEYS if policy.definition.get(key) not in (None, former.get(key))),
+                None,
+            )
             if key and not any(
                 selected_members(metadata, vhost, policy.definition, name) for name in upstreams
             ):

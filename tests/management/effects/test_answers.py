@@ -128,7 +128,7 @@ def test_each_stricter_source_gets_its_command() -> None:
             {"x-consumer-timeout": 90_000},
             POLICY,
             policy({"consumer-timeout": 60_000}),
-            "its own argument sets 90000",
+            "its own argument sets 1 minute 30 seconds",
         ),
     ],
 )
