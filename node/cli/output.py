@@ -22,6 +22,11 @@ def print_line(text: str) -> None:
     print(printable(text), flush=True)
 
 
+def print_paragraph(text: str, indent: int = 2) -> None:
+    """For the prose beside a list. A pipe gets it in one line."""
+    print(wrap(text, indent) if is_terminal() else printable(text), flush=True)
+
+
 def print_note(text: str) -> None:
     """Print to stderr, so that a pipe does not get it."""
     print(f"warren: {printable(text)}", file=sys.stderr, flush=True)

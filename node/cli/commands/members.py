@@ -7,7 +7,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count
 from node.cli.http_client import RequestError
 from node.cli.moves import describe_move, moves_of, wait_for_moves
-from node.cli.output import Item, format_cell, print_line, print_note, show_json, table
+from node.cli.output import Item, format_cell, print_line, print_note, print_paragraph, show_json, table
 from node.cli.times import format_span
 from node.command_line import warren_command
 
@@ -54,14 +54,14 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
             [*row, _describe_processes(member)] for row, member in zip(rows, cluster["members"], strict=True)
         ]
     print(table(header, rows), end="\n\n")
-    print_line(_describe_fault_tolerance(cluster))
+    print_paragraph(_describe_fault_tolerance(cluster))
     print_line(f"last backup: {_format_age(cluster['last_backup_age_s'])}")
     for member in cluster["members"]:
         if member["note"]:
-            print_line(f"{member['name']} {member['note']}")
+            print_paragraph(f"{member['name']} {member['note']}")
     moves = [describe_move(move, has_bar=True) for move in moves_of(cluster)] or ["no moves"]
     for line in (*cluster["why_no_moves"], *moves):
-        print_line(line)
+        print_paragraph(line)
 
 
 def _row(member: Item) -> list[str]:

@@ -11,7 +11,7 @@ from node.cli.arguments import Commands, add_command, add_json, add_name_complet
 from node.cli.changes import make_change_command
 from node.cli.destructive import ask_confirmation
 from node.cli.http_client import Conflict, RequestError, Unavailable
-from node.cli.output import Item, print_line, print_note, show_json, show_list
+from node.cli.output import Item, print_line, print_note, print_paragraph, show_json, show_list
 from node.cli.standby_report import format_age, format_copy_time, problems, role_line
 from node.cli.times import format_local_time
 from node.units import format_size
@@ -76,7 +76,7 @@ def _status(options: argparse.Namespace) -> int:
         show_json(site)
     else:
         for label, text in _status_rows(site):
-            print_line(f"{label:<10}{text}")
+            print_paragraph(f"{label:<10}{text}", indent=10)
     return EXIT_NEEDS_ATTENTION if problems(site) else 0
 
 

@@ -8,7 +8,7 @@ from node.cli.arguments import Commands, add_command, add_json, add_name_complet
 from node.cli.changes import apply_change
 from node.cli.http_client import RequestError
 from node.cli.listing import show
-from node.cli.output import Item, print_line, print_note, show_json, show_list
+from node.cli.output import Item, print_line, print_note, print_paragraph, show_json, show_list
 from node.cli.quantities import duration_s
 from node.cli.times import format_local_time, format_span
 
@@ -98,7 +98,7 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _print_trace(trace: Item) -> None:
-    print_line(trace["summary"])
+    print_paragraph(trace["summary"])
     for items, columns in ((trace["events"], _EVENT_COLUMNS), (trace["waiting"], _WAITING_COLUMNS)):
         if items:
             print_line("")
@@ -108,7 +108,7 @@ def _print_trace(trace: Item) -> None:
         f"All nodes that answered have records since {format_local_time(trace['coverage']['since_ms'])}."
     )
     for caveat in trace["caveats"]:
-        print_line(caveat)
+        print_paragraph(caveat)
 
 
 def _message_cells(item: Item) -> Item:

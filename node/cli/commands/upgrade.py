@@ -7,7 +7,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.destructive import ask_confirmation
 from node.cli.http_client import NotFound, RequestError
-from node.cli.output import Item, print_line
+from node.cli.output import Item, print_line, print_paragraph
 from node.cli.upgrade_report import FINISHED_TEXT, describe_upgrade
 
 _QUESTION = (
@@ -27,7 +27,7 @@ def add_upgrade(commands: Commands) -> None:
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
     upgrade = _fetch(api)
     for line in json.dumps(upgrade, indent=2).splitlines() if options.json else describe_upgrade(upgrade):
-        print_line(line)
+        print_paragraph(line)
 
 
 def _finish(api: ApiClient, options: argparse.Namespace) -> None:
