@@ -7,11 +7,8 @@ spellings for users.
 import re
 from fractions import Fraction
 from typing import Final, Literal, NamedTuple, TypeGuard
-lazy import datetime as dt
 
 DAY_MS: Final = 86_400_000
-_LAST_SECOND: Final = 253_402_300_799
-"""Of the year 9999, in Unix time."""
 TEXT_CHARS_MAX: Final = 200
 """Of one quantity. A client can send a megabyte of digits, and converting those would stall the node."""
 
@@ -111,11 +108,6 @@ def format_duration(ms: int) -> str:
         if count:
             parts.append(_with_noun(str(count), unit.word))
     return " ".join(parts) or "0 seconds"
-
-
-def format_utc_time(ms: int) -> str:
-    """For a text that readers in any zone get, such as a record of the audit trail."""
-    return dt.datetime.fromtimestamp(min(ms // 1000, _LAST_SECOND), dt.UTC).isoformat()
 
 
 def spell_duration(text: str) -> str:

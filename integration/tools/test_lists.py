@@ -30,8 +30,9 @@ SET_UP = (
     f"limits set max-connections=100 --user {USER}",
     f"policies set {QUEUE} ^billing.inv message-ttl=1h expires=7d max-length=500 fair-by=routing-key",
     f"queues declare {QUEUE}",
-    f"queues declare {'long-' * 50} --argument x-max-length=0",
-    f"publish {'long-' * 50} lost --property message_id=order-7",
+    f"queues declare {'long-' * 50}",
+    "queues declare full --argument x-max-length=0",
+    "publish full lost --property message_id=order-7",
     f"exchanges declare {QUEUE} --type headers --argument alternate-exchange=amq.fanout",
     f"bindings add {QUEUE} {QUEUE} --argument customer={USER}",
     f"streams declare {STREAM}",
@@ -46,7 +47,7 @@ SET_UP = (
 LISTS = (
     *("audit", "bindings", "channels", "connections", "consumers", "context", "disks", "exchanges", "limits"),
     *("links", "logs", "nodes", "permissions", "policies", "queues", "streams", "topic-permissions", "trace"),
-    *("users", "vhosts", "standby", "upgrade", "mqtt sessions", "mqtt subscriptions", "mqtt retained"),
+    *("users", "vhosts", "upgrade", "mqtt sessions", "mqtt subscriptions", "mqtt retained"),
     *("trace --rules", "trace order-7", f"mqtt sessions {USER}", "backup list {folder}", f"browse {QUEUE}"),
     *(f"queues show {QUEUE}", f"queues keys {QUEUE}", f"queues keys {QUEUE} --by routing-key"),
     *(f"streams readers {STREAM}", f"links show {QUEUE}", f"queues show {QUEUE} --all"),
@@ -62,7 +63,7 @@ NO_LISTS = {
         "replay",
         "status",
     ),
-    *("standby promote", "standby status"),
+    *("standby", "standby promote", "standby status"),
 }
 """They have --json too, but print messages or a report."""
 
@@ -111,7 +112,7 @@ def test_list_fits_and_spells_its_times(node: Node, line: str) -> None:
     assert not shown.startswith("no ")
     assert max(map(len, shown.splitlines())) <= COLUMNS
     if line != "audit":  # it quotes each change as it was stored
-        assert not re.search(r"\b(\d{13}|3600000|604800000)\b", shown)
+        assert not re.search(r"(?<![\w-])(\d{13}|3600000|604800000)\b", shown)
 
 
 def test_pipe_gets_a_line_for_each_row_and_the_numbers(node: Node) -> None:

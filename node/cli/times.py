@@ -72,7 +72,7 @@ def spell_times(field: str, value: object) -> object:
     name = re.sub(r"\.(value|p\d+)$", "", field).rpartition(".")[2]
     is_in_s = name.endswith(("_s", "_timestamp")) and not name.endswith("_per_s")
     ms = round(value * 1000 if is_in_s else value)
-    if ms in _MOMENTS_MS and (is_in_s or name.endswith(("_ms", "_at"))):
+    if ms in _MOMENTS_MS and (is_in_s or name.endswith(("_ms", "_at", "since"))):
         return format_local_time(ms)
     if name.endswith("_ms") and ms < 1000:
         return f"{value:g} ms"

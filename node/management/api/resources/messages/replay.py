@@ -16,10 +16,10 @@ from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import authorized_queue, change_messages
 from node.management.api.resources.topology.queue_rows import show_retained
 from node.management.api.resources.topology.queues import refuse_stream
+from node.management.api.responses.times import format_utc_time
 from node.management.interfaces import UnansweredError
 from node.management.stats.queue_reader import read_queues
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
-from node.units import format_utc_time
 
 
 class ReplayBody(ExactModel):

@@ -19,8 +19,8 @@ from node.management.api.parsing.models import LongCount, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.topology.queues import find_queue
+from node.management.api.responses.times import format_utc_time
 from node.system.cooperative import filter_cooperatively
-from node.units import format_utc_time
 
 QUEUES_AT_ONCE: Final = 200
 STREAMS_AT_ONCE: Final = 4
