@@ -37,7 +37,11 @@ def join_cluster(api: Api, node: str, *, stop: Callable[[], None]) -> str:
 def stop_app(api: Api, *, stop: Callable[[], None]) -> NoReturn:
     """For a container with an Erlang cookie. A script such as `stop_app && join_cluster` would go no further."""
     if _has_several_nodes(api.call("GET", "cluster")["members"]):
-        raise Failure("this is Warren, and it has no command 'stop_app': use rabbitmqctl stop", EXIT_USAGE)
+        raise Failure(
+            "this is Warren, and it has no command 'stop_app': this node is in its cluster already, so take "
+            "stop_app, reset and join_cluster out of its start script; to stop the node, use rabbitmqctl stop",
+            EXIT_USAGE,
+        )
     raise _stop_for_good("a cluster", stop)
 
 
