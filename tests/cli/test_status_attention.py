@@ -2,16 +2,24 @@
 
 import asyncio
 import json
+from functools import partial
 from typing import Any
 
 import pytest
 
 from node.cli.status_summary import summarize_status
+from node.cli.status_tables import render
 from node.management.attention import collect_attention
 from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
+from tests.cli.http_peer import Peer, peer
+from tests.cli.terminal import COLUMNS, run_in_terminal
 from tests.cli.test_summaries import STATUS, alarm, three_nodes
 from tests.management.api.client import ApiDriver
+from tests.management.api.simulated import SimulatedLoop
+from tests.management.api.without_replica import Cluster
+
+__all__ = ["peer"]
 
 
 @pytest.fixture(autouse=True)
@@ -74,3 +82,32 @@ def test_node_of_1_2_0_cannot_say_that_all_is_well() -> None:
         "As for the nodes, n1 reports no alarm.",
         "The release of n1 does not report stuck consumers or losses here.",
     ]
+
+
+def test_tables_fit_the_terminal_and_stay_whole_in_a_pipe(api: ApiDriver, peer: type[Peer]) -> None:
+    name, pods = "a-queue-with-a-long-name" * 8, [f"warren-production-server-{number}" for number in range(3)]
+    api("PUT", f"queues/%2F/{name}", {})
+    status = json.loads(asyncio.run(api.read("/status?peer_alarms=true")))
+    status["members"] = [
+        status["members"][0]
+        | {"name": pod, "address": f"{pod}.warren-nodes.messaging.svc.cluster.local:7672"}
+        for pod in pods
+    ]
+    status["shards"][0]["replicas"] = [{"node": pod, "role": "voter", "lag": 12_345} for pod in pods]
+    status["alarms"] = [alarm("disk") | {"text": "make room " * 30}]
+    for options in ([], ["--all"]):
+        peer.responses.append((200, json.dumps(status)))
+        text = run_in_terminal("status", *options)
+        assert max(map(len, text.splitlines())) <= COLUMNS
+        assert "Stuck: 1 consumer" in text
+    assert name in render(status)
+
+
+def test_problems_are_collected_although_a_shard_is_out_of_reach() -> None:
+    cluster = Cluster()
+    for node in cluster.holders:
+        cluster.sim.crash(node)
+    cluster.run(3_000)
+    with asyncio.Runner(loop_factory=partial(SimulatedLoop, cluster.sim.world)) as runner:
+        attention = runner.run(collect_attention(cluster.far.node, None))
+    assert [attention[kind]["count"] for kind in ("stuck", "losing", "growing")] == [0, 0, 0]
