@@ -4,10 +4,11 @@ from collections.abc import Iterable, Sequence
 from typing import cast
 
 from node.cli.mild_alarms import MILD_ALARMS
-from node.cli.output import Item, display_width, printable, table, terminal_columns, wrap
+from node.cli.output import Item, printable, table, terminal_columns, wrap
 from node.cli.scrub_report import describe_scrub
 from node.cli.standby_report import role_line
 from node.cli.status_attention import describe_attention
+from node.cli.table_layout import display_width
 from node.cli.upgrade_report import describe_upgrade, is_under_way
 
 QUEUES_SHOWN_MAX = 50
