@@ -12,7 +12,11 @@ LOG_LINES = 15
 
 
 class Sandbox:
-    """Runs commands in its namespaces while it is entered. They end with it, or with the process that entered it."""
+    """Runs commands in its namespaces while it is entered. They end with it, or with the process that entered it.
+
+    Attributes:
+        enter: what stands before a command that shall run in it.
+    """
 
     def __init__(self, programs: str) -> None:
         """Args: programs: directories that come first on the PATH."""
@@ -33,8 +37,8 @@ class Sandbox:
         assert self._keeper.stdout is not None
         pid = self._keeper.stdout.readline().strip()
         assert pid, "the namespaces could not be made"
-        self._enter = ["nsenter", f"--target={pid}", "--net", "--mount", "--uts", "--ipc"]
-        self._enter += [f"--pid=/proc/{pid}/ns/pid_for_children", "env", f"--chdir={self.directory}"]
+        self.enter = ["nsenter", f"--target={pid}", "--net", "--mount", "--uts", "--ipc"]
+        self.enter += [f"--pid=/proc/{pid}/ns/pid_for_children", "env", f"--chdir={self.directory}"]
         return self
 
     def __exit__(self, *_exception: object) -> None:
@@ -44,12 +48,12 @@ class Sandbox:
 
     def popen(self, *command: str | Path, **options: Any) -> subprocess.Popen[str]:
         """Start a command; `options` are those of Popen."""
-        return subprocess.Popen([*self._enter, *command], env=self._environment, text=True, **options)
+        return subprocess.Popen([*self.enter, *command], env=self._environment, text=True, **options)
 
     def attempt(self, *command: str | Path, stdin: str = "") -> subprocess.CompletedProcess[str]:
         """Run a command that may fail."""
         return subprocess.run(
-            [*self._enter, *command],
+            [*self.enter, *command],
             env=self._environment, input=stdin, capture_output=True, text=True, timeout=COMMAND_S_MAX,
         )  # fmt: skip
 

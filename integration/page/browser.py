@@ -5,7 +5,7 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -36,6 +36,17 @@ def run_scenario(
         commands: what the scenario can request with `control` of page/browser/harness.ts.
         variables: for its environment.
     """
+    run_scenario_at(scenario, f"http://{HOST}:{node.http}/", commands or {}, (), **variables)
+
+
+def run_scenario_at(
+    scenario: str,
+    url: str,
+    commands: Mapping[str, Callable[[], object]],
+    enter: Sequence[str],
+    **variables: str,
+) -> None:
+    """As `run_scenario`, for the page at any URL. `enter` stands before the command, to choose its namespaces."""
     # Tests that run side by side must not write the files that the other one reads.
     built = f"node_modules/.browser{os.environ.get('PYTEST_XDIST_WORKER', '')}"
     subprocess.run(
@@ -43,16 +54,23 @@ def run_scenario(
     )
     output: list[str] = []
     with subprocess.Popen(
-        [*WITHOUT_NETLINK, "node", "--test-reporter=tap", f"{built}/{scenario}.test.mjs"],
-        env={**os.environ, **variables, "PAGE": f"http://{HOST}:{node.http}/", "CHROMIUM": str(CHROMIUM)},
-        cwd=PAGE,
+        [
+            *enter,
+            "env",
+            f"--chdir={PAGE}",
+            *WITHOUT_NETLINK,
+            "node",
+            "--test-reporter=tap",
+            f"{built}/{scenario}.test.mjs",
+        ],
+        env={**os.environ, **variables, "PAGE": url, "CHROMIUM": str(CHROMIUM)},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
     ) as process:
         try:
-            _converse(process, commands or {}, output)
+            _converse(process, commands, output)
         except BaseException:
             process.terminate()  # it may be waiting for a command that has failed
             raise

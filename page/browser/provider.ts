@@ -44,7 +44,8 @@ export async function startProvider(clients: ClientMetadata[]): Promise<{ provid
     else if (request.url?.startsWith("/interaction/")) void interact(provider, request, response);
     else void answer(request, response);
   });
-  await once(server.listen(Number(new URL(ISSUER).port), "127.0.0.1"), "listening");
+  const { hostname, port } = new URL(ISSUER);
+  await once(server.listen(Number(port), hostname === "localhost" ? "127.0.0.1" : hostname), "listening");
   return { provider, stop: () => server.close().closeAllConnections() };
 }
 
