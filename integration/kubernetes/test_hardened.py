@@ -129,6 +129,37 @@ def start_proxy(site: Site) -> None:
     kubernetes.wait_until("nginx runs", (site.folder / "pid").exists)
 
 
+@needs_browser
+def test_every_view_works_after_single_sign_on(site: Site) -> None:
+    """It comes before the commands, because views go on linking to queues that those delete."""
+    release, sandbox = site.release, site.release.kubernetes.sandbox
+    certificate, key = site.outer_ca.make("provider", [HUB])
+    token_file = site.folder / "token"
+
+    def use_token() -> None:
+        variables = (
+            f"SSL_CERT_FILE={site.outer_ca.file}",
+            f"WARREN_URL=https://anna:{token_file.read_text()}@{HUB}/warren/",
+        )
+        assert "orders" in sandbox.run("env", *variables, Path(sys.executable).with_name("warren"), "queues")
+
+    release.warren("streams", "declare", "events")
+    release.warren("policies", "set", "short", "^orders", "max-length=5")
+    amqp = f"amqps://{release.login}@{release.pods()[PODS[0]]['status']['podIP']}"
+    client = (sys.executable, "-c", CONSUMER, amqp, site.folder / "certs/ca.pem", site.service_name)
+    consumer = sandbox.popen(*client, stdout=subprocess.PIPE)
+    with consumer:
+        try:
+            assert consumer.stdout is not None and consumer.stdout.readline() == "consuming\n"
+            run_scenario_at(
+                "hardened", URL, {"use the token": use_token}, sandbox.enter,
+                ISSUER=ISSUER, CERTIFICATE=str(certificate), KEY=str(key), CLIENT_SECRET=CLIENT_SECRET,
+                TOKEN_FILE=str(token_file),
+            )  # fmt: skip
+        finally:
+            release.warren("connections", "close", "--user", ADMINISTRATOR)
+
+
 def test_every_command_works_from_outside_and_in_a_pod(site: Site) -> None:
     release, password = site.release, site.release.login.partition(":")[2]
     outside = f"""
@@ -172,32 +203,3 @@ def run_session(site: Site, place: tuple[str, ...], beginning: str, session: lis
         for step, (said, code) in zip(session, outcomes, strict=True)
         if code != ("1" if step.refusal else "0") or step.refusal not in said
     ]
-
-
-@needs_browser
-def test_every_view_works_after_single_sign_on(site: Site) -> None:
-    release, sandbox = site.release, site.release.kubernetes.sandbox
-    certificate, key = site.outer_ca.make("provider", [HUB])
-    token_file = site.folder / "token"
-
-    def use_token() -> None:
-        variables = (
-            f"SSL_CERT_FILE={site.outer_ca.file}",
-            f"WARREN_URL=https://anna:{token_file.read_text()}@{HUB}/warren/",
-        )
-        assert "orders" in sandbox.run("env", *variables, Path(sys.executable).with_name("warren"), "queues")
-
-    release.warren("policies", "set", "short", "^orders", "max-length=5")
-    amqp = f"amqps://{release.login}@{release.pods()[PODS[0]]['status']['podIP']}"
-    client = (sys.executable, "-c", CONSUMER, amqp, site.folder / "certs/ca.pem", site.service_name)
-    consumer = sandbox.popen(*client, stdout=subprocess.PIPE)
-    with consumer:
-        try:
-            assert consumer.stdout is not None and consumer.stdout.readline() == "consuming\n"
-            run_scenario_at(
-                "hardened", URL, {"use the token": use_token}, sandbox.enter,
-                ISSUER=ISSUER, CERTIFICATE=str(certificate), KEY=str(key), CLIENT_SECRET=CLIENT_SECRET,
-                TOKEN_FILE=str(token_file),
-            )  # fmt: skip
-        finally:
-            release.warren("connections", "close", "--user", ADMINISTRATOR)
