@@ -20,6 +20,14 @@ const LANDMARKS = [
   "#/queues/%2F/orders/messages", "#/exchanges/%2F/amq.topic", "#/connections/", "#/consumers", "#/links", "#/mqtt/sessions",
   "#/nodes/", "#/audit", "#/log", "#/admin/users/", "#/admin/vhosts/", "#/admin/policies/%2F/short", "#/admin/definitions",
 ];
+/** A view may get its rows from a stream, after all requests are answered. So the walk waits there for this link. */
+const AWAITED: Record<string, string> = {
+  "#/queues": "#/queues/%2F/orders",
+  "#/queues/%2F/orders": "#/queues/%2F/orders/messages",
+  "#/exchanges": "#/exchanges/%2F/amq.topic",
+  "#/connections": "#/connections/",
+  "#/nodes": "#/nodes/",
+};
 
 let page: Page;
 let stopProvider: () => void;
@@ -36,6 +44,7 @@ after(() => stopProvider());
 
 async function open(view: string): Promise<void> {
   await page.goto(`${PAGE}${view}`);
+  if (view in AWAITED) await page.locator(`a[href^="${AWAITED[view]}"]`).first().waitFor({ state: "attached" });
   const deadline = Date.now() + TIMEOUT_MS;
   do {
     assert.ok(Date.now() < deadline, `${view} waits for ${[...unanswered].map((request) => request.url())}`);
