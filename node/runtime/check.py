@@ -16,7 +16,7 @@ from node.management.definitions.rehearsal import named_elsewhere, rehearse_impo
 from node.management.definitions.section import InvalidDefinitions
 from node.net.sockets import check_distinct
 from node.runtime.load_definitions import DefinitionsFile
-from node.runtime.processes.shares import address_of, check_shares
+from node.runtime.processes.shares import MEMORY_BYTES_MIN, address_of, check_shares
 from node.runtime.processes.supervisor import needs_supervisor, process_numbers
 from node.runtime.protocols import all_listeners
 from node.runtime.standby.primary_client import PrimaryClient
@@ -26,6 +26,8 @@ from node.storage.roster_file import NO_SECRET_TEXT, has_stored_peers
 from node.system.logs import warn_always
 lazy from node.auth.oauth.provider_client import ProviderError, client_tls_context  # few nodes need it
 
+TIGHT_MEMORY_BYTES = 160 << 20
+"""A process without data takes about 105 MiB, and the alarm begins at 80 %."""
 PLAUSIBLE_BYTES_MIN = 4096
 """A smaller size was probably meant in megabytes."""
 
@@ -50,8 +52,7 @@ def check_config(config: Config) -> None:
     except StartupError as error:
         raise ConfigError(str(error)) from error
     _warn_of_bare_sizes(config)
-    if 0 < config.memory_bytes_max <= config.cache_bytes_max * config.processes:
-        logger.warning("cache_bytes_max leaves nothing of memory_bytes_max: lower it")
+    _warn_of_tight_memory(config)
     _warn_of_disk_reserve(config)
     _warn_of_provider_ca(config)
     _warn_if_not_writable(config.data)
@@ -78,6 +79,14 @@ def _warn_of_bare_sizes(config: Config) -> None:
         is_size = name.endswith(("_bytes_max", "_bytes_min")) and name in config.model_fields_set
         if is_size and 0 < (size_bytes := getattr(config, name)) < PLAUSIBLE_BYTES_MIN:
             logger.warning("%s is only %d bytes: if you mean more, add a unit such as MiB", name, size_bytes)
+
+
+def _warn_of_tight_memory(config: Config) -> None:
+    share_bytes = config.memory_bytes_max // config.processes
+    if 0 < share_bytes <= config.cache_bytes_max:
+        logger.warning("cache_bytes_max leaves nothing of memory_bytes_max: lower it")
+    if MEMORY_BYTES_MIN <= share_bytes < TIGHT_MEMORY_BYTES:  # less has a note already
+        logger.warning("memory_bytes_max leaves an idle process close to its memory alarm: give it more")
 
 
 def _warn_of_disk_reserve(config: Config) -> None:

@@ -97,6 +97,7 @@ def test_bad_settings_get_one_line_and_two(
     ("settings", "warning"),
     [
         ('memory_bytes_max = "100MiB"', "a node needs 128 MiB"),
+        ('memory_bytes_max = "128MiB"', "close to its memory alarm"),
         ("message_size_bytes_max = 2048", "message_size_bytes_max is only 2048 bytes"),
         ('memory_bytes_max = "1GiB"\ncache_bytes_max = "2GiB"', "leaves nothing of memory_bytes_max"),
         ('store_size_bytes_max = "2PiB"\ndisk_free_bytes_min = "1PiB"', "publishers would be blocked"),
