@@ -33,3 +33,12 @@ def test_if_empty_keeps_a_delayed_message_that_the_shard_does_not_count(cluster:
     step(cluster, client, 1_000)
     refused = apis_of(cluster)[1]("DELETE", "queues/%2F/q?if-empty=true")
     assert (refused.status, refused.json["reason"]) == (400, "queue 'q' in vhost '/' not empty")
+
+
+def test_long_list_waits_for_the_upgrade_where_each_node_compiles_it(cluster: SimCluster) -> None:
+    api = apis_of(cluster)[1]
+    pattern = "^(.*order.*|.*payment.*|.*invoice.*|.*user.*|.*audit.*|.*email.*|.*sms.*|.*stock.*)$"
+    body = {"exchange": "amq.topic", "configure": "", "write": "", "read": pattern}
+    for path in ("permissions/%2F/guest", "topic-permissions/%2F/guest"):
+        assert "newest release" in api("PUT", path, body).json["reason"]
+    assert api("PUT", "policies/%2F/p", {"pattern": pattern, "definition": {"max-length": 5}}).status == 201
