@@ -50,6 +50,26 @@ def test_mqtt_reaches_the_virtual_host(warren):
         single("room/1", b"21", qos=1, hostname=warren.host, port=warren.mqtt_port, auth=login)
         assert channel.basic_get("readings", auto_ack=True)[2] == b"21"
 """
+OUTAGE = """
+def test_cluster_returns_from_an_outage(warren_cluster):
+    for node in warren_cluster.nodes:
+        open(f"{node.port}.port", "w").close()
+    with connect(warren_cluster.urls) as connection:
+        channel = connection.channel()
+        confirms = SimpleQueue()
+        channel.confirm_delivery(confirms.put)
+        assert channel.queue_declare("orders", durable=True).method.message_count == 0
+        channel.basic_publish("", "orders", b"kept")
+        confirms.get(timeout=30)
+    for node in (*warren_cluster.nodes, warren_cluster.nodes[0]):
+        node.kill()
+    with pytest.raises(ConnectionError):
+        connect(warren_cluster.urls)
+    for node in (*warren_cluster.nodes[1:], warren_cluster.nodes[1]):
+        node.start()
+    with connect([warren_cluster.nodes[2].url]) as connection:
+        assert connection.channel().basic_get("orders", auto_ack=True)[2] == b"kept"
+"""
 
 
 def run_pytest(project: Path, tests: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -91,6 +111,13 @@ def test_parallel_workers_get_a_broker_each_and_leave_nothing(tmp_path: Path) ->
     done = run_pytest(tmp_path, f"import pytest\n{example}{ISOLATED}", "-p", "xdist.plugin", "-n", "2")
     assert "8 passed" in done.stdout, done.stdout + done.stderr
     assert len(list(tmp_path.glob("*.port"))) == 2
+    assert leftovers(tmp_path) == []
+
+
+def test_nodes_of_a_cluster_can_be_killed_and_started(tmp_path: Path) -> None:
+    example = find_block("docs/testing-with-pytest.md", "def test_order_survives_its_node")
+    done = run_pytest(tmp_path, f"import pytest\n{example}{OUTAGE}")
+    assert "2 passed" in done.stdout, done.stdout + done.stderr
     assert leftovers(tmp_path) == []
 
 
