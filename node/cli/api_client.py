@@ -138,7 +138,9 @@ class ApiClient:
         With `is_patient`, a request outlasts `timeout_s` while the node lives; see waiting.py.
         """
         given = locate(url)
-        own = None if given else target_with_secret(_default_user())
+        # Outside a container, any account could write the file that names the node.
+        is_own_node = not given and bool(os.environ.get("WARREN_IN_IMAGE"))
+        own = target_with_secret(_default_user()) if is_own_node else None
         self._own_target = own
         target = given or own or Target.parse(DEFAULT_URL, URL_VARIABLE)
         self.context = url if isinstance(url, Context) else None

@@ -5,15 +5,16 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.api_client import ApiClient
+from node.cli.api_client import DEFAULT_URL, ApiClient
 from node.system.local_secret import FILE, renew_secret
-from tests.cli.test_contexts import Site, folder, serving
+from tests.cli.sites import Site, folder, serving
 
 __all__ = ["folder"]
 
 
 @pytest.fixture
 def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    monkeypatch.setenv("WARREN_IN_IMAGE", "1")
     monkeypatch.setenv("ADDRESSES_FILE", str(tmp_path / "addresses"))
     monkeypatch.setenv("WARREN_DEFAULT_USER", "shop")
     monkeypatch.setenv("WARREN_DEFAULT_PASSWORD", "cups")
@@ -34,3 +35,10 @@ def test_secret_goes_to_no_address_that_the_user_names(node: Site) -> None:
     ApiClient(node.url).get("users")
     assert node.logins == {"guest:guest"}
     assert ApiClient(None).target_for_other_nodes().password == "cups"
+
+
+def test_file_that_another_account_has_planted_on_a_server_diverts_no_command(
+    node: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("WARREN_IN_IMAGE")
+    assert ApiClient(None).target.where == DEFAULT_URL != node.url
