@@ -12,7 +12,7 @@ from typing import Any
 import pika
 import pytest
 
-from integration.containers.test_compose import PORTS, Project, more_files, project
+from integration.containers.compose_project import PORTS, Project, more_files, project
 from integration.harness import READY_S_MAX, wait_for
 
 pytestmark = [

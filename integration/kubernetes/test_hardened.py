@@ -19,8 +19,8 @@ import pytest
 from integration.helpers.nginx import NGINX, TO_TLS_PORTS, WITH_PREFIX, needs_nginx, write_configuration
 from integration.kubernetes import network
 from integration.kubernetes.cluster import Kubernetes
+from integration.kubernetes.production import kubernetes, prepare
 from integration.kubernetes.release import FULL_NAME, PODS, WITH_MQTT, Release
-from integration.kubernetes.test_production import kubernetes, prepare
 from integration.page.browser import needs_browser, run_scenario_at
 from node.net.tls.ca import CertificateAuthority
 from tests.cli.hardened_commands import Step, steps

@@ -12,9 +12,9 @@ from paho.mqtt.enums import CallbackAPIVersion
 
 from integration.harness import ANSWER_S_MAX, HOST, Node, wait_for
 from integration.nothing_lost import connected
-from integration.tools.test_terminal import MQTT_OFFSET, ManyProtocols
+from integration.tools.many_protocols import MQTT_OFFSET, ManyProtocols
 from node.cli.main import main
-from tests.cli.test_parser import commands
+from tests.cli.all_commands import commands
 
 COLUMNS = 100
 QUEUE = "billing.invoices.awaiting-payment-confirmation"

@@ -4,7 +4,7 @@ import json
 import signal
 import socket
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
@@ -16,16 +16,9 @@ from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, 
 from integration.helpers.amqp10_client import Amqp10Client
 from integration.helpers.raw_stomp import stomp_over
 from integration.nothing_lost import connected
+from integration.tools.many_protocols import MQTT_OFFSET, STOMP_OFFSET, ManyProtocols
 from node.session.monitoring.taps import TAPS_PER_USER_MAX
 from tests.cli.terminal import COLUMNS, WARREN, run_in_terminal
-
-MQTT_OFFSET, STOMP_OFFSET = 5, 10
-
-
-class ManyProtocols(Cluster):
-    def _write(self, node: Node, settings: Mapping[str, object]) -> None:
-        ports = {"mqtt": f"{HOST}:{node.amqp + MQTT_OFFSET}", "stomp": f"{HOST}:{node.amqp + STOMP_OFFSET}"}
-        super()._write(node, {**ports, **settings})
 
 
 @pytest.fixture(scope="module")

@@ -1,11 +1,10 @@
 """No command takes an empty value or a repeated option, unless this file lists it."""
 
 import argparse
-from collections.abc import Iterator
 
 import pytest
 
-from node.cli import main
+from tests.cli.all_commands import ROOT, commands
 
 MAY_BE_EMPTY = {
     "bindings add": {"--key"},
@@ -20,15 +19,6 @@ MAY_BE_EMPTY = {
     "vhosts add": {"--description"},
 }
 SAMPLES = ("1", "1s", "a=1", "amqp://host", "2027-01-01T00:00")
-ROOT = main._parser()
-
-
-def commands(parser: argparse.ArgumentParser = ROOT) -> Iterator[argparse.ArgumentParser]:
-    yield parser
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for command in action.choices.values():
-                yield from commands(command)
 
 
 def arguments(command: argparse.ArgumentParser) -> list[argparse.Action]:

@@ -13,8 +13,8 @@ from node.management.attention import collect_attention
 from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.cli.http_peer import Peer, peer
+from tests.cli.statuses import STATUS, alarm, three_nodes
 from tests.cli.terminal import COLUMNS, run_in_terminal
-from tests.cli.test_summaries import STATUS, alarm, three_nodes
 from tests.management.api.client import ApiDriver
 from tests.management.api.simulated import SimulatedLoop
 from tests.management.api.without_replica import Cluster

@@ -5,32 +5,20 @@ from typing import Any
 
 import pytest
 
-from node import __version__
 from node.cli.output import wrap
 from node.cli.queue_summary import summarize_queue
 from node.cli.status_summary import summarize_status
 from tests.cli.http_peer import Peer, peer
+from tests.cli.statuses import STATUS, alarm, three_nodes
 from tests.cli.terminal import run_in_terminal
 from tests.management.api.client import ApiDriver
 
 __all__ = ["peer"]
 
-MEMBER = {"name": "n1", "is_up": True, "address": "a:1", "state": "active", "note": "", "processes": []}
-STATUS: dict[str, Any] = {
-    "node": "n1", "cluster": "shop", "version": __version__, "is_ready": True, "connections": 1, "uptime_s": 9,
-    "members": [MEMBER], "shards": [{"leader": "n1"}], "alarms": [],
-    "queues": [], "queue_count": 0,
-    "failures_tolerated": 0, "moves": [], "warnings": [], "standby": None, "scrub": None,
-}  # fmt: skip
-
 
 @pytest.fixture(autouse=True)
 def _columns(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("COLUMNS", "80")
-
-
-def alarm(name: str, *down: str) -> dict[str, Any]:
-    return {"name": name, "text": "do this\x1b", "since_ms": 0, "down": down}
 
 
 def test_terminal_gets_the_gravest_alarm_first_and_an_outage_once(peer: type[Peer]) -> None:
@@ -58,11 +46,6 @@ def test_terminal_gets_the_gravest_alarm_first_and_an_outage_once(peer: type[Pee
 )
 def test_all_is_not_well_before_an_alarm_is_raised(fields: dict[str, Any], first_line: str) -> None:
     assert summarize_status(STATUS | fields).splitlines()[0] == first_line
-
-
-def three_nodes(**peer_alarms: list[dict[str, Any]]) -> dict[str, Any]:
-    members = [MEMBER | {"name": name} for name in ("n1", "n2", "n3")]
-    return STATUS | {"members": members, "peer_alarms": peer_alarms}
 
 
 def test_alarm_of_any_node_is_shown_once_with_its_nodes() -> None:

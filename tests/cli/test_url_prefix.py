@@ -7,7 +7,7 @@ import pytest
 from node.cli.http_client import Target
 from node.cli.rabbitmq_tools import admin
 from node.cli.same_cluster import SameCluster
-from tests.cli.test_contexts import Run, Site, folder, run, serving
+from tests.cli.sites import Run, Site, folder, run, serving
 
 __all__ = ["folder", "run"]
 

@@ -15,6 +15,7 @@ from node.management.alarms import members, replicas
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of
+from tests.management.lost_disk import lose_disk
 from tests.management.simulated_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
 from tests.node.parts import health_of, host_of, known_leader, replica_at, replica_set_of
@@ -62,14 +63,6 @@ def assert_well(watched: Watched) -> None:
         lambda: all(set(watched.alarms(node)) <= {"few_replicas"} for node in watched.cluster.running())
     )
     watched.run_until(lambda: all(shard.leader for shard in watched.first.status().shards))
-
-
-def lose_disk(watched: Watched, node: int) -> None:
-    cluster = watched.cluster
-    cluster.crash(node)
-    wait(cluster, 10)  # until the peers have noticed
-    cluster.resync(cluster.world.nodes[node])
-    cluster.world.start(node)
 
 
 def with_stopped_shard() -> tuple[Watched, list[int]]:

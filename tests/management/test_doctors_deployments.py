@@ -14,7 +14,7 @@ from node.management.doctor.process_facts import ProcessFacts
 from node.management.doctor.results import Evidence, Unknown
 from node.management.queries import read_row
 from tests.helm.tool import CHART
-from tests.management.test_doctor import Patient
+from tests.management.patient import Patient
 
 CONTAINER = {"WARREN_IN_IMAGE": "1"}
 POD = CONTAINER | {"KUBERNETES_SERVICE_HOST": "127.0.0.1"}

@@ -1,6 +1,6 @@
 """A node that copies a shard after a lost disk knows that the shard has a leader."""
 
-from tests.management.test_advice import lose_disk
+from tests.management.lost_disk import lose_disk
 from tests.management.watched import Watched
 from tests.node.parts import replica_at, snapshot_senders_of
 from tests.sim.steps import client_of, declare, record_of, step

@@ -23,8 +23,7 @@ from node.session.monitoring.latencies import (
     pack_times,
 )
 from tests.management.api.client import ApiDriver
-
-UNITS_MS = {"ms": 1, "s": 1_000, "min": 60_000, "h": 3_600_000, "d": 86_400_000}
+from tests.management.time_units import UNITS_MS
 
 
 def random_times(rng: random.Random) -> list[int]:

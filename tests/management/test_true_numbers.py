@@ -19,7 +19,7 @@ from node.cli.status_summary import summarize_status
 from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
-from tests.management.test_percentiles import UNITS_MS
+from tests.management.time_units import UNITS_MS
 from tests.session.client import Client
 
 STEPS = 120
