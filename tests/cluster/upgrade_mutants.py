@@ -24,10 +24,10 @@ def nodes_that_are_away_are_not_asked(patch: Patch) -> None:
         def values(self) -> Any:
             return [peer for peer in self.data.values() if peer.up]
 
-    def begin(upgrade: Any, newest: int, groups: Any, peers: Any) -> None:
+    def begin(upgrade: Any, newest: int, groups: Any, peers: Any, **options: bool) -> None:
         present = Present()
         present.data = peers
-        original(upgrade, newest, groups, present)
+        original(upgrade, newest, groups, present, **options)
 
     patch.setattr(Upgrade, "__init__", begin)
 

@@ -180,7 +180,7 @@ def test_during_an_upgrade_only_a_change_that_needs_a_memo_is_refused():
     for value in (value_of(**TAP), value_of(**TAP | STUCK)):
         node.core.submit(0, links.set(NAMES, value)(0))
         node.turn()
-    with pytest.raises(PreconditionFailed, match="when all nodes are upgraded"):
+    with pytest.raises(PreconditionFailed, match="when the upgrade has ended"):
         links.set(NAMES, value_of(**TAP | {"src_exchange_key": "b"}))
 
 

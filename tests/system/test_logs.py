@@ -81,6 +81,8 @@ LOGGERS = {
         "node.runtime.start_swap",
         "node.runtime.rabbitmq_compat.image",
         "node.runtime.rabbitmq_compat.live_plugins",
+        "node.runtime.rabbitmq_compat.maintenance",
+        "node.runtime.rabbitmq_compat.tool_socket",
         "node.runtime.startup",
         "node.storage.data_directory",
         "node.system.file_descriptors",

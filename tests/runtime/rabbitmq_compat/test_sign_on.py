@@ -31,6 +31,7 @@ def test_keys_become_settings(container: Container) -> None:
     assert {name: value for name, value in config if name.startswith("sso_")} == {
         "sso_client_id": "ui",
         "sso_client_secret": "hush",
+        "sso_client_auth_method": "auto",
         "sso_scopes": "openid mq.tag:management",
         "sso_issuer": "http://localhost:8080/realms/shop",
         "sso_discovery_url": "https://id.test/metadata",
