@@ -93,7 +93,7 @@ def start(
 ) -> Process:
     """Start `warren` without input, in a process group of its own. Args: server: any number."""
     environment = {**os.environ, **(variables or {})}
-    if _read_at_import(environment) != _ENVIRONMENT:
+    if _read_at_import(environment) != _ENVIRONMENT and HOSTS_VARIABLE not in environment:
         return subprocess.Popen(
             [*COMMAND, *arguments],
             env=environment, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, process_group=0,
