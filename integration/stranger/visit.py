@@ -29,6 +29,7 @@ MARK = "zq7"
 PUBLIC = {
     *("/health/live", "/health/ready", "/health/stoppable", "/metrics"),
     "/api/health/checks/reached-target-cluster-size",
+    "/{prefix}/api/health/checks/reached-target-cluster-size",
     *Page().paths,
 }
 """These may answer, though with no name. Every other route must ask for a login."""

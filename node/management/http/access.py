@@ -76,7 +76,9 @@ class AccessGuard:
         path = request.path
         if path in self.public_paths or (self.has_api and path.startswith("/api/")):
             return True
-        if path.endswith(CLUSTER_SIZE_PATH):
+        # By the route, because a name in the path of another route may end in the same way.
+        resource = request.match_info.route.resource
+        if resource is not None and resource.canonical.endswith(CLUSTER_SIZE_PATH):
             return True
         return path == TOTALS_PATH and not _may_be_rebinding(request)
 
