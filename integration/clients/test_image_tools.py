@@ -20,7 +20,11 @@ SESSION = (Path(__file__).parent / "rabbitmqctl.txt").read_text()
 def test_session_is_that_of_rabbitmq(shell: Shell) -> None:
     assert shell.run("rabbitmq-server -detached") == ""
     lines = re.findall(r"^\$ (.*)", SESSION, re.MULTILINE)
-    assert "".join(f"$ {line}\n{shell.run(line)}" for line in lines) == SESSION
+    session = "".join(f"$ {line}\n{shell.run(line)}" for line in lines)
+    # RabbitMQ is silent about a topic permission whose exchange is missing, and so perhaps misspelt.
+    warning = "warren: warning: it has no effect until a topic exchange of that name is declared\n"
+    assert session.count(warning) == 1
+    assert session.replace(warning, "") == SESSION
 
 
 @pytest.mark.parametrize("processes", [1, 2])
