@@ -28,6 +28,8 @@ def test_commands_of_a_page_succeed(tmp_path: Path, page: str) -> None:
     tools = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     with Cluster(tmp_path / "cluster", nodes=1, settings={"link_targets": "none"}) as cluster:
         url = f"http://guest:guest@{HOST}:{cluster.nodes[0].http}"
+        for vhost in ("live", "staging"):
+            cluster.nodes[0].api("PUT", f"vhosts/{vhost}", {})
         for block in PAGES[page]:
             done = subprocess.run(
                 ["bash", "-euo", "pipefail", "-c", block],
