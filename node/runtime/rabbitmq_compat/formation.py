@@ -33,6 +33,13 @@ _BY_HAND = f"set {ENV_PREFIX}NAME, {ENV_PREFIX}PEERS and {ENV_PREFIX}CLUSTER_SEC
 _PORT_KEYS = (
     r"RABBITMQ_DIST_PORT|distribution\.listener\.port_range\.m(in|ax)|kernel\.inet_dist_listen_m(in|ax)"
 )
+_ENV_FILE = "etc/rabbitmq/rabbitmq-env.conf"
+_CONFIG_FILE_PATTERN = re.compile(
+    r"""^\s*(?:export\s+)?(?:RABBITMQ_)?CONFIG_FILE=["']?/([^"'\s]+)""", re.MULTILINE
+)
+_CLUSTER_KEY_PATTERN = re.compile(
+    r"^[^#%\n]*(classic_config\.nodes|peer_discovery_backend|cluster_nodes)", re.MULTILINE
+)
 _ERLANG_TLS_PATTERN = re.compile(r"^[^#\n]*inet6?_tls", re.MULTILINE)
 
 
@@ -75,6 +82,8 @@ class _Formation:
             self._keys.put("name", self._member_name, ConfEntry("name", "", "", "the data directory"))
         try:
             layout = take_layout(self._keys, os.environ, size)
+            if layout is None:
+                self._check_unread_file()
             is_joinable = self._put_secret(layout)
             if layout is None or not is_joinable:
                 return FormationHints(size, has_short_cookie=self._has_short_cookie)
@@ -128,10 +137,26 @@ class _Formation:
 
     def _has_erlang_tls(self) -> bool:
         flag = self._keys.remaining.get(DISTRIBUTION_FLAG)
-        texts = [flag.value if flag else ""]
-        with contextlib.suppress(TextError):
-            texts.append(read_text(self._root / "etc/rabbitmq/rabbitmq-env.conf"))
+        texts = [flag.value if flag else "", self._text_of(_ENV_FILE)]
         return any(map(_ERLANG_TLS_PATTERN.search, texts))
+
+    def _check_unread_file(self) -> None:
+        """Raises NoClusterError if a file that only rabbitmq-env.conf names has the keys of a cluster."""
+        for named in _CONFIG_FILE_PATTERN.findall(self._text_of(_ENV_FILE)):
+            for name in (named, f"{named}.conf", f"{named}.config"):
+                file = str(self._root / name)
+                is_read = name.startswith("etc/rabbitmq/rabbitmq.") or "RABBITMQ_CONFIG_FILE" in os.environ
+                if not is_read and _CLUSTER_KEY_PATTERN.search(self._text_of(name)):
+                    reason = (
+                        "that file is read only if the container's variable RABBITMQ_CONFIG_FILE names it"
+                    )
+                    raise NoClusterError(ConfEntry(name, "", "", file), reason)
+
+    def _text_of(self, name: str) -> str:
+        """Empty if the file cannot be read."""
+        with contextlib.suppress(TextError):
+            return read_text(self._root / name)
+        return ""
 
     def _put_listener(self, cookie: ConfEntry) -> None:
         if "cluster" in self._explicit:

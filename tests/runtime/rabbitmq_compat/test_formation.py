@@ -89,6 +89,16 @@ def test_blank_node_stops_if_it_cannot_form_the_cluster(
         container.load(conf, **variables)
 
 
+def test_blank_node_stops_if_only_an_unread_file_names_its_cluster(container: Container) -> None:
+    container.write("etc/rabbitmq/rabbitmq-env.conf", "CONFIG_FILE=/config/mq\n")
+    container.write("config/mq.conf", "heartbeat = 30\n")
+    assert container.load(**COOKIE).peers == ()
+    file = container.write("config/mq.conf", listing(*"abc"))
+    with pytest.raises(ConfigError, match="RABBITMQ_CONFIG_FILE names it"):
+        container.load()
+    assert peers_of(container.load(RABBITMQ_CONFIG_FILE=str(file))) == THREE
+
+
 def test_member_starts_even_then_and_knows_what_asks_for_more(container: Container) -> None:
     become_member(container.load())
     config = container.load(BACKEND.format("consul"))
