@@ -325,8 +325,8 @@ class NodeCore:
         else:
             self.block_indexes.prefetch(group, slices)
 
-    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
-        return self.loops.placement.choose_shard(vhost, name, is_stream=is_stream)
+    def place(self, vhost: str, name: str, *, is_stream: bool = False, earlier: int | None = None) -> int:
+        return self.loops.placement.choose_shard(vhost, name, is_stream=is_stream, earlier=earlier)
 
     def now_ms(self) -> int:
         return self.host.clock.now_ms

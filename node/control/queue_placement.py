@@ -7,7 +7,7 @@ A second shard adds no capacity to a leader, and splits its batches. So a leader
 until that is full. In a larger cluster that is soon, because there whole shards are swapped to balance the load.
 """
 
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping
 
 from cluster.membership.manager import MembershipManager
@@ -21,6 +21,9 @@ LOCAL_QUEUE_QUOTA = 3
 """So many queues a member may lead for its own clients, however few the others have."""
 LOCAL_QUEUE_QUOTA_UNRELAYED = 64
 """The same where each member has every shard. There, another leader saves little work, and costs a hop."""
+SCATTER_ALLOWANCE = 16
+"""The kernel scatters connections unevenly over a node's processes. So each may lead so many queues beyond its share,
+for clients that have declared fewer than `LOCAL_QUEUE_QUOTA`."""
 RATIO_TO_MEAN_MAX = 1.25
 """Beyond these, it may lead so many times the mean. And a shard may have so many times the mean of the shards."""
 RATIO_TO_MEAN_MIN = 2 - RATIO_TO_MEAN_MAX
@@ -38,7 +41,7 @@ MOVES_MAX = 8
 
 
 class QueuePlacement(ControlLoop):
-    """Counts its own choices at once, so that a burst of declarations spreads out."""
+    """Counts its own choices at once, and those of the other members as soon as the metadata has them."""
 
     def __init__(
         self, handles: Mapping[int, Handle], membership: MembershipManager, metadata: MetadataMachine
@@ -47,18 +50,25 @@ class QueuePlacement(ControlLoop):
         self._membership = membership
         self._topology = metadata.topology
         self._last_shard = self._shard_reuses_left = 0
-        self.start_pass()
+        # The choices of this pass that the metadata may still lack, oldest first, and how many each shard has.
+        self._pending: deque[tuple[str, str, int]] = deque()
+        self._pending_counts: Counter[int] = Counter()
 
-    def choose_shard(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
-        """A queue that exists keeps its shard, so a repeated declaration counts for nothing."""
-        handles, counts = self._handles, self._queue_counts
-        record = self._topology.queue(vhost, name)
-        if record is not None and record.group in counts:
+    def choose_shard(
+        self, vhost: str, name: str, *, is_stream: bool = False, earlier: int | None = None
+    ) -> int:
+        """A queue that exists keeps its shard, so a repeated declaration counts for nothing.
+
+        `earlier`: how many queues the same connection has declared before. None: no connection declares it.
+        """
+        handles, record = self._handles, self._topology.queue(vhost, name)
+        if record is not None and record.group != METADATA_GROUP and record.group in handles:
             return record.group
         if self._shard_reuses_left and not is_stream and handles[self._last_shard].leader:
             self._shard_reuses_left -= 1
-            counts[self._last_shard] += 1
+            self._note_choice(vhost, name, self._last_shard)
             return self._last_shard
+        counts = self._count_queues()
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
@@ -66,7 +76,15 @@ class QueuePlacement(ControlLoop):
         if is_stream:  # it may grow large, and is then costly to move
             least = min([stored.get(shard, 0) for shard in usable])
             usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
-        chosen = choose(membership.roster, membership.node, counts, usable, large_shards(stored))
+        chosen = choose(
+            membership.roster,
+            membership.node,
+            counts,
+            usable,
+            large_shards(stored),
+            is_among_first=earlier is not None and earlier < LOCAL_QUEUE_QUOTA,
+        )
+        self._note_choice(vhost, name, chosen)
         counts[chosen] += 1
         repeats = min(self._topology.queue_count // QUEUES_PER_SHARD_REUSE, SHARD_REUSES_MAX)
         self._last_shard, self._shard_reuses_left = (
@@ -79,16 +97,37 @@ class QueuePlacement(ControlLoop):
 
     def start_pass(self) -> None:
         self._shard_reuses_left = 0
-        self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
+        self._pending.clear()
+        self._pending_counts.clear()
+
+    def _note_choice(self, vhost: str, name: str, shard: int) -> None:
+        self._pending.append((vhost, name, shard))
+        self._pending_counts[shard] += 1
+
+    def _count_queues(self) -> dict[int, int]:
+        """By shard. A declaration that has failed counts until the next pass, and so do those behind it."""
+        topology, pending, pending_counts = self._topology, self._pending, self._pending_counts
+        while pending and topology.queue(*pending[0][:2]) is not None:
+            pending_counts[pending.popleft()[2]] -= 1
+        return {
+            shard: len(topology.uids_in(shard)) + pending_counts[shard] for shard in self._handles if shard
+        }
 
 
 def choose(
-    roster: Roster, local: int, counts: dict[int, int], usable: list[int], large: Container[int] = ()
+    roster: Roster,
+    local: int,
+    counts: dict[int, int],
+    usable: list[int],
+    large: Container[int] = (),
+    *,
+    is_among_first: bool = False,
 ) -> int:
     """One of the `usable` shards, for a client of the member `local` (0: of none).
 
     `counts` are the queues of each shard, and the `large` shards store `PACKED_BYTES_MAX`. It goes by the wanted
-    leaders, because a queue stays for longer than a leader that stands in for another.
+    leaders, because a queue stays for longer than a leader that stands in for another. `is_among_first`: the client
+    has declared fewer than `LOCAL_QUEUE_QUOTA` queues before.
     """
     placements, led = roster.placements, _queue_counts_by_leader(roster, counts)
     stored: Counter[int] = Counter()
@@ -107,7 +146,10 @@ def choose(
         return led[leader], *fill(shard), sum([stored[node] for node in voters]), shard
 
     own = [shard for shard in usable if placements[shard].leader == local]
-    is_local = own and led[local] < local_queues_max(roster, led.total())
+    local_max = local_queues_max(roster, led.total())
+    if own and is_among_first and len(roster.processes_of(roster.members[local].profile.node_name)) > 1:
+        local_max += SCATTER_ALLOWANCE
+    is_local = own and led[local] < local_max
     return min(own if is_local else usable, key=rank)
 
 

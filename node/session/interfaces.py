@@ -203,8 +203,11 @@ class NodeInterface(Protocol):
         `Frontend.on_records_fetched` is called when messages have arrived.
         """
 
-    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
-        """Choose the shard for a new queue: the least loaded one that this node leads. If it leads none, any other."""
+    def place(self, vhost: str, name: str, *, is_stream: bool = False, earlier: int | None = None) -> int:
+        """Choose the shard for a new queue: one that this node leads, unless it has more than its share.
+
+        `earlier`: how many queues the same connection has declared before. None: no connection declares it.
+        """
 
     def now_ms(self) -> int:
         """The time of this turn in ms. It is monotonic. Use it for timeouts and heartbeats only."""

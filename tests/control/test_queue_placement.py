@@ -11,6 +11,7 @@ from node.control.queue_placement import (
     MOVES_MAX,
     PACKED_BYTES_MAX,
     PACKED_QUEUES_MAX,
+    SCATTER_ALLOWANCE,
     QueuePlacement,
     choose,
     choose_moves,
@@ -18,26 +19,30 @@ from node.control.queue_placement import (
 )
 from tests.cluster.membership.plans import refined
 from tests.node.parts import groups_of, handles_of, membership_of
-from tests.rosters import roster_of
+from tests.rosters import roster_of, with_active
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import ready_cluster
+from tests.sim.steps import client_of, placed, ready_cluster, record_of, step
 
 NINE = refined(roster_of(9, 16))
+PROCESSES = refined(with_active(roster_of(1, 16), "n1+2", "n1+3", "n1+4"))
 
 
-def shards_of(roster: Roster, declarers: Iterable[int]) -> list[int]:
+def shards_of(roster: Roster, declarers: Iterable[int], *, is_among_first: bool = False) -> list[int]:
     """The shard of each queue that clients of these members declare, one after the other."""
     counts = dict.fromkeys(range(1, roster.shard_count + 1), 0)
     chosen = []
     for node in declarers:
-        shard = choose(roster, node, counts, list(counts))
+        shard = choose(roster, node, counts, list(counts), is_among_first=is_among_first)
         counts[shard] += 1
         chosen.append(shard)
     return chosen
 
 
-def leaders(roster: Roster, declarers: Iterable[int]) -> list[int]:
-    return [roster.placements[shard].leader for shard in shards_of(roster, declarers)]
+def leaders(roster: Roster, declarers: Iterable[int], *, is_among_first: bool = False) -> list[int]:
+    return [
+        roster.placements[shard].leader
+        for shard in shards_of(roster, declarers, is_among_first=is_among_first)
+    ]
 
 
 def test_queues_of_one_client_spread_over_all_nodes() -> None:
@@ -50,6 +55,27 @@ def test_clients_on_all_nodes_keep_their_queues() -> None:
     few_each = [node for node in NINE.members for _ in range(3)]
     in_turns = list(NINE.members) * 20
     assert leaders(NINE, few_each + in_turns) == few_each + in_turns
+
+
+def test_burst_of_declarations_on_all_nodes_stays_with_its_clients() -> None:
+    cluster = placed(4, 4)
+    clients = {node: client_of(cluster, node) for node in cluster.cores}
+    for number in range(8):
+        for node, client in clients.items():
+            client.amqp.declare(1, f"q{node}.{number}")
+            step(cluster, client, 30)
+            assert cluster.roster.placements[record_of(cluster, f"q{node}.{number}").group].leader == node
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_clients_that_the_kernel_has_scattered_keep_their_first_queues(seed: int) -> None:
+    declarers = random.Random(seed).choices(list(PROCESSES.members), k=60)
+    assert leaders(PROCESSES, declarers, is_among_first=True) == declarers
+
+
+def test_first_queues_spread_too_if_all_clients_are_in_one_place() -> None:
+    assert leaders(PROCESSES, [1] * 400, is_among_first=True).count(1) <= 125 + SCATTER_ALLOWANCE
+    assert leaders(NINE, [4] * 18, is_among_first=True) == leaders(NINE, [4] * 18)
 
 
 def test_three_nodes_spread_only_many_queues() -> None:

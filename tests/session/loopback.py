@@ -202,7 +202,7 @@ class Loopback:
         data = self.entry_data(group, index)
         return Entry(index, 0, EntryKind.BATCH, self.entry_times[group, index], data)
 
-    def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
+    def place(self, vhost: str, name: str, *, is_stream: bool = False, earlier: int | None = None) -> int:
         """Any shard."""
         return 1 + len(vhost + name) % SHARDS
 

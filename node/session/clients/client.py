@@ -59,6 +59,7 @@ class ClientSession(ClientConnection):
         has_hung_up: the client sends no more, and the session stays only while it `has_input`.
         held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
         has_metadata_state: the client has declared an exclusive queue, or counts for a connection limit.
+        placed_queues: how many queues it has had a shard chosen for.
         waiting_login: runs a script of login.py, which waits.
     """
 
@@ -76,6 +77,7 @@ class ClientSession(ClientConnection):
         "is_loopback",
         "local",
         "login_tags",
+        "placed_queues",
         "plans",
         "requests",
         "timer_due_ms",
@@ -115,7 +117,7 @@ class ClientSession(ClientConnection):
         self.timer_due_ms = NEVER_MS
         self.has_hung_up = self.has_metadata_state = False
         self.waiting_login: Waiter | None = None
-        self.held_bytes = 0
+        self.held_bytes = self.placed_queues = 0
         self._unread_reply_bytes = 0  # bytes of replies that were sent while its socket was full
         self._token_timer: Timer | None = None
 

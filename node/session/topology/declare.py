@@ -181,8 +181,9 @@ def declare_queue(
         group = (
             transient_group_of(node.node_id)
             if exclusive
-            else node.place(session.vhost, name, is_stream=is_stream)
+            else node.place(session.vhost, name, is_stream=is_stream, earlier=session.placed_queues)
         )
+        session.placed_queues += not exclusive
         try:
             declared: QueueDeclared = yield from _change_metadata(
                 script,
