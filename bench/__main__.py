@@ -10,7 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import commands, growth, large, machine, micro, moves, page, perftest, rabbitmq, report
+from bench import commands, growth, large, machine, micro, moves, page, perftest, processes, rabbitmq, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
@@ -24,7 +24,7 @@ from bench.workloads import WORKLOADS
 AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
 NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
-NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES, *commands.CASES]
+NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES, *commands.CASES, *processes.CASES]
 NOT_WITH_PUBLISH = ("only", "baseline", "quick", "rounds", "seconds", "growth", "micro")
 BEGAN_S = time.monotonic()
 
@@ -85,6 +85,8 @@ def _options() -> argparse.Namespace:
         parser.error(f"no part is called {', '.join(sorted(unknown))}")
     if set(options.only) & set(loads.NAMES) and "mqtt" not in options.part:
         parser.error("the workloads of MQTT need --part mqtt")
+    if set(options.only) & set(processes.CASES) and "processes" not in options.part:
+        parser.error("the workloads of several processes need --part processes")
     if options.baseline is not None and not (options.baseline / ".venv/bin/python").exists():
         parser.error(f"{options.baseline} has no .venv: run `make install` there")
     if options.publish:

@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import Any, Protocol, Self
 
 from bench.ports import PortBlock
+from node.net.tls.ca import CertificateAuthority
 
 WARREN = "Warren"
 BASELINE = "Warren baseline"
@@ -25,6 +26,7 @@ PROCESSES_MAX = 4
 PROCESS_PORT_STEP = 10
 STOMP_OFFSET = 1
 AMQP_OFFSET = 10
+AMQPS_OFFSET = 19
 HTTP_OFFSET = 20
 MQTT_OFFSET = 30
 WEB_STOMP_OFFSET = 50
@@ -94,6 +96,7 @@ class Warren:
         processes: int = 1,
         checkout: Path | None = None,
         environment: dict[str, str] | None = None,
+        has_amqps: bool = False,
         has_mqtt: bool = False,
         has_stomp: bool = False,
         has_stream: bool = False,
@@ -104,6 +107,7 @@ class Warren:
         self._python = sys.executable if checkout is None else str(checkout / ".venv/bin/python")
         self._ports = PortBlock()
         self.nodes = range(nodes)
+        self.processes = processes
         self.hosts = self._hosts(AMQP_OFFSET)
         self.mqtt_hosts = self._hosts(MQTT_OFFSET)
         self.stomp_hosts = self._hosts(STOMP_OFFSET)
@@ -126,6 +130,18 @@ class Warren:
             prefix="warren-bench-", dir=SCRATCH, ignore_cleanup_errors=True
         )
         self._process: subprocess.Popen[bytes] | None = None
+        self.amqps_hosts = self._open_amqps() if has_amqps else []
+
+    def _open_amqps(self) -> list[str]:
+        """By the environment, which suits only one node. `warren dev --tls` would also encrypt between processes."""
+        (host,) = self._hosts(AMQPS_OFFSET)
+        certificate, key = CertificateAuthority(Path(self._folder.name) / "certs").make("n1", ("127.0.0.1",))
+        self._environment |= {
+            "WARREN_AMQPS": host,
+            "WARREN_TLS_CERTIFICATE_FILE": str(certificate),
+            "WARREN_TLS_KEY_FILE": str(key),
+        }
+        return [host]
 
     def _hosts(self, offset: int) -> list[str]:
         return [f"127.0.0.1:{self._ports.base + offset + node}" for node in self.nodes]

@@ -15,7 +15,9 @@ from bench.histogram import Histogram
 
 SOURCES = Path(__file__).parent / "load"
 BUILT = Path(__file__).parent.parent / "build" / "bench"
-FLAGS = ("-O2", "-std=gnu17", "-Wall", "-Wextra", "-pthread")
+FLAGS = ("-O2", "-std=gnu23", "-Wall", "-Wextra", "-pthread")
+TLS_FLAGS = ("-DWITH_TLS", "-lssl", "-lcrypto")
+"""On Debian, these need the package libssl-dev."""
 RATE_TOLERANCE = 0.1
 SESSION_RUN_S_MAX = 180
 
@@ -30,11 +32,11 @@ class LoadError(Exception):
     """The load generator could not be built, or a job failed: one line."""
 
 
-def build() -> Path:
+def build(*, has_tls: bool = False) -> Path:
     """The program, recompiled only when a source has changed."""
     files = sorted([*SOURCES.glob("*.c"), *SOURCES.glob("*.h")])
     digest = hashlib.sha256(b"\0".join(file.read_bytes() for file in files)).hexdigest()[:12]
-    program = BUILT / f"load-{digest}"
+    program = BUILT / f"load-{'tls-' if has_tls else ''}{digest}"
     if program.exists():
         return program
     compiler = shutil.which("cc") or shutil.which("gcc") or shutil.which("clang")
@@ -43,6 +45,8 @@ def build() -> Path:
     BUILT.mkdir(parents=True, exist_ok=True)
     unfinished = program.with_suffix(f".{os.getpid()}")  # another process may build it at the same time
     command = [compiler, *FLAGS, "-o", str(unfinished), *[str(file) for file in files if file.suffix == ".c"]]
+    if has_tls:
+        command += TLS_FLAGS
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode != 0:
         raise LoadError(f"cannot compile the load generator: {done.stderr.strip()[:400]}")
@@ -53,7 +57,7 @@ def build() -> Path:
 def arguments(job: str, hosts: list[str], settings: Settings) -> list[str]:
     """The command line of a job."""
     return [
-        str(build()),
+        str(build(has_tls=bool(settings.get("tls")))),
         job,
         f"hosts={','.join(hosts)}",
         *[f"{key}={value}" for key, value in settings.items()],
@@ -79,6 +83,41 @@ def run(job: str, hosts: list[str], settings: Settings, *, timeout_s: float = 60
     if done.returncode != 0:
         raise LoadError(f"{job}: {done.stderr.strip() or f'ended with {done.returncode}'}")
     return figures(json.loads(done.stdout))
+
+
+def run_within(
+    conditions: contextlib.AbstractContextManager[None], job: str, hosts: list[str], settings: Settings
+) -> Figures:
+    """Run `traffic` or `mqtt`, with its warm-up and its measurement inside of `conditions`.
+
+    Raises:
+        LoadError: with the load generator's error message.
+    """
+    command, pipe = arguments(job, hosts, {**settings, "cued": 1}), subprocess.PIPE
+    with subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=pipe) as process:
+        assert process.stdin is not None
+        try:
+            _await_word(process, job, "connected")
+            with conditions:
+                process.stdin.write(b"\n")
+                _await_word(process, job, "measured")
+            report, errors = process.communicate(timeout=SESSION_RUN_S_MAX)
+        except subprocess.TimeoutExpired:
+            raise LoadError(f"{job}: not done after {SESSION_RUN_S_MAX} s") from None
+        finally:
+            process.kill()
+    if process.returncode != 0:
+        why = errors.decode(errors="replace").strip()
+        raise LoadError(f"{job}: {why or f'ended with {process.returncode}'}")
+    return figures(json.loads(report))
+
+
+def _await_word(process: subprocess.Popen[bytes], job: str, word: str) -> None:
+    assert process.stderr is not None
+    if not select.select([process.stderr], [], [], SESSION_RUN_S_MAX)[0]:
+        raise LoadError(f"{job}: not {word} after {SESSION_RUN_S_MAX} s")
+    if (line := process.stderr.readline().decode(errors="replace").strip()) != word:
+        raise LoadError(f"{job}: {line or f'ended before it had {word}'}")
 
 
 @contextlib.contextmanager

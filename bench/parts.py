@@ -20,6 +20,7 @@ from bench import (
     moves,
     node_down,
     perftest,
+    processes,
     protocols,
     report,
     scaling,
@@ -276,7 +277,10 @@ PARTS = {
     ),
     "cost": Part(2.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
     "processes": Part(
-        5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_processes(run.plan), scaling.capacity_table
+        7.0,
+        Plan(3, 3.0, 1.0),
+        lambda run: processes.measure(run.plan, run.baseline, run.log),
+        processes.table,
     ),
     "standby": Part(1.7, Plan(3, 6.0, 0.5), lambda run: standby.measure(run.plan, run.log), standby.table),
     "sizing": Part(

@@ -1,4 +1,4 @@
-"""What more nodes and more processes cost and carry, with clients on all nodes.
+"""What more nodes cost and carry, with clients on all nodes.
 
 One machine has too few cores for nine nodes, so capacity is measured with each process capped to a part of a core.
 """
@@ -54,7 +54,7 @@ Caps = Callable[[], contextlib.AbstractContextManager[None]]
 
 def measure_cost(plan: Plan) -> Results:
     """Bytes written and CPU at a fixed rate, and the CPU of nodes that have nothing to do."""
-    with _running({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan) as clusters:
+    with _running((3, 9), plan) as clusters:
         results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan, contextlib.nullcontext)
         nine = clusters["9 nodes"]
         results["bystander"] = {"9 nodes": _bystander(nine, plan)}
@@ -68,7 +68,7 @@ def measure_per_node(plan: Plan) -> Results:
     def one_round(cluster: Warren, layout: str, seeds: Iterator[int]) -> Figures:
         return _cost(cluster, partial(_complete, partial(_arrive, cluster, layout, seeds), settings))
 
-    with _running({f"{nodes} nodes": (nodes, 1) for nodes in (3, 6, 9)}, plan) as clusters:
+    with _running((3, 6, 9), plan) as clusters:
         return {
             layout: in_turns(
                 {
@@ -82,21 +82,13 @@ def measure_per_node(plan: Plan) -> Results:
 
 
 def measure_nodes(plan: Plan) -> Results:
-    return _capacity({"3 nodes": (3, 1), "9 nodes": (9, 1)}, plan)
-
-
-def measure_processes(plan: Plan) -> Results:
-    return _capacity({"3 nodes of 1 process": (3, 1), "3 nodes of 3 processes": (3, 3)}, plan)
-
-
-def _capacity(shapes: dict[str, tuple[int, int]], plan: Plan) -> Results:
-    with _running(shapes, plan) as clusters:
-        groups = [group for cluster in clusters.values() for group in _capped_together(cluster)]
+    with _running((3, 9), plan) as clusters:
+        groups = [group for cluster in clusters.values() for group in capped_together(cluster)]
         settings: Settings = {**FLAT_BACKLOG, "warmup": plan.warmup}
         return _in_each_layout(clusters, _sustained, settings, plan, partial(cpu_limit, groups, CORES))
 
 
-def _capped_together(cluster: Warren) -> Iterator[list[int]]:
+def capped_together(cluster: Warren) -> Iterator[list[int]]:
     """Each process has a cap of its own. A supervisor gets none beyond that: it shares that of its first child."""
     for node in cluster.nodes:
         first, *others = cluster.children(node) or [cluster.pid(node)]
@@ -105,24 +97,22 @@ def _capped_together(cluster: Warren) -> Iterator[list[int]]:
 
 
 @contextlib.contextmanager
-def _running(shapes: dict[str, tuple[int, int]], plan: Plan) -> Iterator[Clusters]:
-    """Settled clusters with their queues, of so many nodes and processes."""
+def _running(sizes: Sequence[int], plan: Plan) -> Iterator[Clusters]:
+    """Settled clusters with their queues, of so many nodes."""
     with contextlib.ExitStack() as stack:
-        clusters = {
-            name: stack.enter_context(Warren(nodes, processes=processes))
-            for name, (nodes, processes) in shapes.items()
-        }
+        clusters = {f"{nodes} nodes": stack.enter_context(Warren(nodes)) for nodes in sizes}
         for cluster in clusters.values():
             cluster.wait_until_settled()
             generator.run("setup", cluster.hosts, {"name": LOAD["name"], "queues": QUEUES})
-        for name, (nodes, processes) in shapes.items():
-            _fill_wal(clusters[name], nodes * processes, plan)
+        for cluster in clusters.values():
+            fill_wal(cluster, plan)
         yield clusters
 
 
-def _fill_wal(cluster: Warren, stores: int, plan: Plan) -> None:
+def fill_wal(cluster: Warren, plan: Plan) -> None:
     """Until its WAL has filled once, a store flushes nothing into LMDB, and writes less than half of what it will."""
-    count = QUEUES if plan.quick else round(WAL_FILLS * SEGMENTS * SEGMENT_BYTES * stores / REPLICAS / SIZE)
+    stores, replicas = len(cluster.nodes) * cluster.processes, min(len(cluster.nodes), REPLICAS)
+    count = QUEUES if plan.quick else round(WAL_FILLS * SEGMENTS * SEGMENT_BYTES * stores / replicas / SIZE)
     filling: Settings = {**LOAD, **FLAT_BACKLOG, "count": count, "seconds": FILL_S_MAX}
     generator.check_complete(generator.run("traffic", cluster.hosts, filling))
 
@@ -188,7 +178,7 @@ def _clients(cluster: Warren, layout: str, seed: int) -> tuple[list[str], Settin
 
 
 def _pids(cluster: Warren) -> list[int]:
-    return [pid for group in _capped_together(cluster) for pid in group]
+    return [pid for group in capped_together(cluster) for pid in group]
 
 
 def _complete(run: Run, settings: Settings) -> Figures:
@@ -244,7 +234,7 @@ def _median_cpu_percent(cluster: Warren, seconds: float) -> float:
 
 def _sustained(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
     """`cap_used` far under 100 % means that the load is uneven, or that something else than the cap bounds it."""
-    figures, caps = traffic(), len(list(_capped_together(cluster)))
+    figures, caps = traffic(), len(list(capped_together(cluster)))
     return {"rate": figures["rate"], "cap_used": figures["core_percent"] / (CORES * caps)}
 
 

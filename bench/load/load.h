@@ -1,6 +1,7 @@
 /* The load generator of the benchmark: a client that costs little, so that the broker is measured.
  *
  *   wire.c     connections and frames, blocking: handshake, declarations, one answer at a time
+ *   tls.c      TLS under those connections
  *   message.c  what a producer publishes: keys, properties and bodies
  *   traffic.c  producers and consumers on epoll: bursts, confirms and acks as ranges
  *   amqp091.c, amqp10.c, stomp.c, stream.c   the frames of that traffic in each protocol
@@ -74,6 +75,8 @@ typedef struct {
     int tx;                      /* 1: each window of messages is a transaction */
     int ahead;                   /* most messages of a producer that its consumer has not got yet, 0: any number */
     int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
+    int cued;                    /* 1: call `await_cue` and `tell_measured` around the warm-up and the measurement */
+    int tls;                     /* 1: the connections of wire.c have TLS */
     int qos, keep_alive;         /* MQTT */
     int kept;                    /* MQTT, 1: the sessions of the consumers outlive their connections */
     int wildcard;                /* MQTT, 1: the one consumer subscribes to the topics of all producers */
@@ -102,6 +105,7 @@ typedef struct {
     uint8_t *in, *out;
     size_t in_start, in_end, in_size, out_end, out_size;
     size_t frame_bytes_max;
+    void *tls;    /* NULL: none */
     size_t batch; /* stream protocol: where the last Publish frame begins in `out` */
 } Conn;
 
@@ -156,6 +160,15 @@ size_t frame_open(Conn *conn, unsigned type, unsigned channel);
 size_t method_open(Conn *conn, unsigned channel, unsigned class_id, unsigned method_id);
 void frame_close(Conn *conn, size_t start);
 void flush(Conn *conn);
+/* As `send`, with TLS if the connection has it. */
+long transmit(Conn *conn, const uint8_t *bytes, size_t count, int flags);
+
+/* These send and receive as the calls of a socket do. `room` must hold a whole record. */
+enum { TLS_RECORD_BYTES_MAX = 16384 };
+void start_tls(Conn *conn);
+void free_tls(Conn *conn);
+long send_tls(Conn *conn, const uint8_t *bytes, size_t count, int flags);
+long receive_tls(Conn *conn, uint8_t *into, size_t room, int flags);
 
 /* Reading. `next_frame` takes one from the buffer; `fill` reads once (-1: would block, 0: closed). */
 bool next_frame(Conn *conn, Frame *frame);
@@ -226,6 +239,10 @@ void browsers_job(void);
 
 /* Takes KEY=VALUE. A text setting keeps pointing into it. */
 void set(char *pair);
+
+/* With `cued`: say "connected" on stderr and wait for a line on stdin; say "measured". */
+void await_cue(void);
+void tell_measured(void);
 
 void report_start(void);
 void report_number(const char *key, double value);

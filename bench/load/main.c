@@ -72,6 +72,7 @@ static bool set_integer(const char *key, double value) {
         {"headers", &settings.headers},       {"expiration_spread", &settings.expiration_spread},
         {"wildcard", &settings.wildcard},     {"ordered", &settings.ordered},
         {"job_ms", &settings.job_ms},         {"fair", &settings.fair},
+        {"cued", &settings.cued},             {"tls", &settings.tls},
     };
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
         if (strcmp(integers[i].key, key) != 0) continue;
@@ -108,6 +109,16 @@ void set(char *pair) {
     bool is_number = end != equals + 1 && *end == 0;
     if (set_text(pair, equals + 1)) return;
     if (!is_number || !(set_integer(pair, value) || set_number(pair, value))) fail("unknown setting %s=%s", pair, equals + 1);
+}
+
+void await_cue(void) {
+    if (!settings.cued) return;
+    fputs("connected\n", stderr);
+    if (getchar() == EOF) fail("no cue came");
+}
+
+void tell_measured(void) {
+    if (settings.cued) fputs("measured\n", stderr);
 }
 
 static bool is_first = true;

@@ -114,6 +114,7 @@ void mqtt_job(void) {
     delivered = allocate((size_t)settings.producers * sizeof *delivered);
     make_noise();
     join_all();
+    await_cue();
     run_for(settings.warmup);
     deliveries = 0;
     latency = (Histogram){0};
@@ -124,5 +125,6 @@ void mqtt_job(void) {
     report_number("consume_rate", (double)deliveries * 1e9 / (double)(now_ns() - began));
     report_number("consumed", (double)deliveries);
     report_histogram("latency", &latency);
+    tell_measured();
     leave_all();
 }

@@ -110,7 +110,7 @@ static void produce(Producer *self, int epoll) {
             if (can <= 0) break;
             encode_burst(self, can, now);
         }
-        ssize_t count = send(self->conn->fd, self->burst.out + self->taken, self->burst.out_end - self->taken, MSG_NOSIGNAL | MSG_DONTWAIT);
+        ssize_t count = transmit(self->conn, self->burst.out + self->taken, self->burst.out_end - self->taken, MSG_DONTWAIT);
         if (count > 0) {
             self->taken += (size_t)count;
             if (self->taken == self->burst.out_end) commit_full_window(self);
@@ -431,6 +431,7 @@ static void reset_counts(void) {
 
 static void run(void) {
     reset_counts();
+    await_cue();
     Worker *workers = allocate((size_t)(settings.threads + 2) * sizeof *workers);
     start(workers);
     if (settings.count == 0) sleep_s(settings.warmup);
@@ -448,6 +449,7 @@ static void run(void) {
     double seconds = (double)(now_ns() - began) / 1e9;
     if (*settings.pids != 0) report_number("core_percent", 100 * (broker_cpu_s() - used_s) / seconds);
     is_stopping = true;
+    tell_measured();
     if (settings.producers > 0) wait_until_complete(settings.drain);
     is_over = true;
     for (int i = 0; i < (settings.threads > 1 ? settings.threads / 2 * 2 : 2); i++) pthread_join(workers[i].thread, NULL);

@@ -116,9 +116,13 @@ void frame_close(Conn *conn, size_t start) {
     put8(conn, FRAME_END);
 }
 
+long transmit(Conn *conn, const uint8_t *bytes, size_t count, int flags) {
+    return conn->tls ? send_tls(conn, bytes, count, flags) : send(conn->fd, bytes, count, flags | MSG_NOSIGNAL);
+}
+
 void flush(Conn *conn) {
     for (size_t sent = 0; sent < conn->out_end;) {
-        ssize_t count = send(conn->fd, conn->out + sent, conn->out_end - sent, MSG_NOSIGNAL);
+        ssize_t count = transmit(conn, conn->out + sent, conn->out_end - sent, 0);
         if (count <= 0) fail("the broker closed the connection while we sent: %s", strerror(errno));
         sent += (size_t)count;
     }
@@ -144,12 +148,14 @@ long fill(Conn *conn, int flags) {
         conn->in_start = 0;
     }
     /* Small while nothing but single answers comes, so that thousands of idle connections cost nothing here. */
-    if (conn->in_end == conn->in_size) {
+    while (conn->in_size - conn->in_end < (conn->tls ? TLS_RECORD_BYTES_MAX : 1u)) {
         conn->in_size = conn->in_size == 0 ? 4096 : 2 * conn->in_size < READ_BYTES_MIN ? READ_BYTES_MIN : 2 * conn->in_size;
         conn->in = realloc(conn->in, conn->in_size);
         if (conn->in == NULL) fail("out of memory");
     }
-    ssize_t count = recv(conn->fd, conn->in + conn->in_end, conn->in_size - conn->in_end, flags);
+    uint8_t *into = conn->in + conn->in_end;
+    size_t room = conn->in_size - conn->in_end;
+    ssize_t count = conn->tls ? receive_tls(conn, into, room, flags) : recv(conn->fd, into, room, flags);
     if (count > 0) conn->in_end += (size_t)count;
     if (count < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return 0;
     return count;
@@ -226,10 +232,12 @@ static int open_socket(int number) {
 Conn *open_conn(int host) {
     Conn *conn = allocate(sizeof *conn);
     conn->fd = open_socket(host);
+    if (settings.tls) start_tls(conn);
     return conn;
 }
 
 void free_conn(Conn *conn) {
+    if (conn->tls) free_tls(conn);
     close(conn->fd);
     free(conn->in);
     free(conn->out);
