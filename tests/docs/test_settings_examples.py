@@ -15,7 +15,10 @@ from tests.helm.chart import render
 from tests.helm.tool import needs_helm
 
 SETTINGS = find_blocks("*", "toml")
-VALUES = find_blocks("docs/operations/kubernetes.md", "yaml")
+VALUES = [
+    *find_blocks("docs/operations/kubernetes.md", "yaml"),
+    *find_blocks("docs/reference/helm-chart.md", "yaml"),
+]
 OAUTH = 'oauth_resource_server_id = "rabbitmq"\noauth_keys_file = "signer.pem"\n'
 """The later blocks of the page on OAuth 2 only add to settings such as these."""
 
