@@ -121,9 +121,7 @@ CONSTANTS = {
         "size of those messages": "session.monitoring.taps.COPIED_BYTES_MAX",
         "size of the audit trail (`audit_bytes_max`)": "limits.AUDIT_BYTES_MAX",
         "audit records that wait for shard 1": "broker.metadata.audit.outboxes.OUTBOXES_BYTES_MAX",
-        "users with their own room in the audit trail, for each group and kind of record": (
-            "broker.metadata.audit.sections.SECTIONS_MAX"
-        ),
+        "users with a share of their own in the audit trail": "broker.metadata.audit.sections.SECTIONS_MAX",
         "age of an audit record (`audit_age_s_max`)": "limits.AUDIT_AGE_S_MAX",
         "changes of temporary queues and their bindings": "broker.metadata.audit.trail.TEMPORARY_RECORDS_MAX",
         "declarations": "broker.metadata.audit.trail.DECLARATION_RECORDS_MAX",
