@@ -56,6 +56,7 @@ WORKDIR /opt/warren/src
 COPY pyproject.toml LICENSE ./
 COPY node/__init__.py node/
 COPY cluster/transport/_codec.pyx cluster/transport/
+COPY node/broker/exchanges/_rendezvous.pyx node/broker/exchanges/
 COPY node/broker/metadata/_fields.pyx node/broker/metadata/
 COPY node/message/_codec.pyx node/message/_stored_form.pxi node/message/
 COPY node/protocols/amqp091/wire/_codec.pyx node/protocols/amqp091/wire/
@@ -76,7 +77,7 @@ RUN touch README.md cluster/__init__.py cluster/transport/__init__.py node/messa
         node/broker/__init__.py node/broker/metadata/__init__.py node/session/__init__.py node/session/publishing/__init__.py node/storage/__init__.py node/storage/journal/__init__.py \
     && /opt/warren/bin/pip install --quiet --no-deps --no-build-isolation --editable . \
     && /opt/warren/bin/pip uninstall --quiet --yes cython pip setuptools \
-    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/broker/metadata/_fields.c node/broker/queues/*/_*.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c node/system/_swap.c \
+    && rm -rf README.md pyproject.toml ./*.egg-info cluster/transport/_codec.c node/broker/exchanges/_rendezvous.c node/broker/metadata/_fields.c node/broker/queues/*/_*.c node/message/_codec.c node/protocols/*/wire/_codec.c node/session/publishing/_sorter.c node/storage/journal/_*.c node/system/_swap.c \
     && find /opt/warren -name '*.so*' -type f -exec strip --strip-unneeded {} + \
     && find /opt/warren -name __pycache__ -prune -exec rm -rf {} + \
     && find /opt/warren/lib/*/site-packages/botocore/data -mindepth 1 -maxdepth 1 -type d \
@@ -130,7 +131,7 @@ RUN find /opt/warren/src \( ! -perm -a+r -o -type d ! -perm -a+x \) -exec chmod 
     && python -m compileall -q -j 0 /opt/warren/src \
     && python -P -c "import node.cli.main, node.cli.serve, node.app" \
     && python -P -c "import cryptography.x509, lmdb, node.net.websocket.transport, node.net.websocket.upgrade" \
-    && python -P -c "import node.broker.queues.fanout._loops, node.broker.queues.state._digests, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
+    && python -P -c "import node.broker.exchanges._rendezvous, node.broker.queues.fanout._loops, node.broker.queues.state._digests, node.broker.queues.state._parked, node.protocols.amqp10.wire._codec, node.protocols.stream.wire._codec, node.system._swap; from node.protocols.amqp091.wire import codec; from node.session.publishing import sorter; assert codec.COMPILED and sorter.COMPILED"
 
 # The tag ...-root, a base for Dockerfiles that were written for RabbitMQ's image. It adds no file. Its PATH ends with the
 # bare interpreter, so that scripts find a `python3`, and one that such a file installs comes first, with its packages.

@@ -4,7 +4,7 @@ A type only matches the bindings of one exchange. `node/broker/metadata/vhost.py
 exchange, and caches the routes.
 """
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from typing import Any, ClassVar, Protocol
 
 from node.broker.argument_tables import Arguments
@@ -13,8 +13,11 @@ from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
 
-KeyIndex = dict[str, Hashable] | TopicTrie[Any]
-"""Finds the signatures (`signature_of`) of the binding keys that a routing key matches: by equality, or as patterns."""
+KeyIndex = dict[str, Hashable] | TopicTrie[Any] | Callable[[str], Hashable]
+"""Finds the signatures (`signature_of`) of the binding keys that a routing key matches: by equality, or as patterns.
+
+A function computes the signature of a key, as by a hash.
+"""
 SIGNATURE_DESTINATIONS_MAX = 8
 
 

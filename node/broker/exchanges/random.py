@@ -30,11 +30,12 @@ class Random[BindingT: BindingView](ExchangeType[BindingT], name="x-random"):
         self._binding_list.clear()
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        bound = self._binding_list = self._binding_list or list(self.bindings)
-        return (bound[self._pick(len(bound), routing_keys[0], message)],) if bound else ()
+        bound = self._list_bindings()
+        return (bound[message.random_below(len(bound))],) if bound else ()
 
-    def _pick(self, count: int, routing_key: str, message: RoutableMessage) -> int:
-        return message.random_below(count)
+    def _list_bindings(self) -> list[BindingT]:
+        self._binding_list = self._binding_list or list(self.bindings)
+        return self._binding_list
 
 
 class LocalRandom[BindingT: BindingView](Random[BindingT], name="x-local-random"):

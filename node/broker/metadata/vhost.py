@@ -275,7 +275,8 @@ class Vhost:
             for target in (*node.links, None if alternate is None else self.exchanges.get(alternate)):
                 if target is not None and target not in nodes:
                     nodes.append(target)
-        return indexes
+        # Several hashes would divide the keys into nearly as many classes as there are keys.
+        return indexes if sum(map(callable, indexes)) <= 1 else None
 
     def may_lead_to(self, exchange: str) -> bool:
         """Whether a message can come to an exchange from another one."""

@@ -9,7 +9,9 @@ import struct
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from copy import copy
+from functools import lru_cache, partial
 from itertools import chain, filterfalse
+from operator import call
 
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
@@ -269,8 +271,8 @@ class CacheEntry:
         self.is_cached = True
 
 
-Indexes = dict[bytes, tuple[KeyIndex | Callable[[str], bool], ...] | None]
-"""For each exchange, what decides the class of a key. A function tells whether a topic permission allows the key."""
+Indexes = dict[bytes, tuple[KeyIndex, ...] | None]
+"""For each exchange, what decides the class of a key. One may tell whether a topic permission allows the key."""
 PublishCounter = Callable[[str, frozenset[int], int], None]
 """Takes an exchange, the uids of queues, and how many messages went that way."""
 
@@ -282,16 +284,15 @@ class PlanCache:
         cheap: those of the `known` entries whose plans are not costly.
         has_costly: it has had others.
         indexes: by the encoded name of an exchange. None: its plans are cached by the routing key.
-        allows_key: takes an exchange and a key, and caches the answers of the user's topic permissions.
     """
 
     __slots__ = (
         "_by_key",
         "_by_targets",
+        "_call_cached",
         "_count_published",
         "_routes_version",
         "_target_count",
-        "allows_key",
         "cheap",
         "has_costly",
         "indexes",
@@ -308,7 +309,7 @@ class PlanCache:
         self._by_targets: dict[tuple[object, ...], RoutePlan] = {}
         self._target_count = 0
         self.indexes: Indexes = {}
-        self.allows_key: Callable[[str, str], bool] | None = None
+        self._call_cached: Callable[[Callable[[str], Hashable], str], Hashable] | None = None
 
     def known(self, version: int) -> dict[Hashable, CacheEntry]:
         """The entries for this version of the routes. The caller counts its messages in the entry that it uses.
@@ -325,7 +326,13 @@ class PlanCache:
         self._by_targets.clear()
         self._target_count = 0
         self.indexes.clear()
-        self.allows_key = None
+        self._call_cached = None
+
+    def memoize(self, index: Callable[[str], Hashable]) -> Callable[[str], Hashable]:
+        """A function for `indexes`. All of these share one cache of their recent answers."""
+        if self._call_cached is None:
+            self._call_cached = lru_cache(PLANS_MAX)(call)
+        return partial(self._call_cached, index)
 
     def account(self) -> None:
         """Flush the hit counts to the node's counters."""

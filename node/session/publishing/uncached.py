@@ -7,7 +7,7 @@ Single messages are inspected only where a route depends on more than the routin
 import struct
 from collections.abc import Callable, Hashable
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, NamedTuple
 
 from node.broker.exchanges.routable import random_integer, repeatable_integer
@@ -40,7 +40,7 @@ from node.session.publishing.bundle import HeaderOptions
 from node.session.publishing.digests import with_digests
 from node.session.publishing.directives import directives_of, stored_header, with_negated_delay
 from node.session.publishing.publisher import Publisher
-from node.session.publishing.route_cache import PLANS_MAX, RETURN_PLAN, ReplyPlan, RoutePlan
+from node.session.publishing.route_cache import RETURN_PLAN, ReplyPlan, RoutePlan
 from node.session.publishing.router import NoPlanYet, QueueHeld
 from node.session.publishing.sorter import key_class
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
@@ -358,14 +358,14 @@ def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hash
     plans, name = session.plans, args[1 : 1 + args[0]]
     if name not in plans.indexes:
         indexes = session.node.metadata.topology.key_indexes(session.vhost, exchange)
+        if indexes is not None:
+            indexes = tuple([plans.memoize(each) if callable(each) else each for each in indexes])
         if indexes is None or may_write_any_key(session, exchange):
             plans.indexes[name] = indexes
         elif isinstance(session.grant, RemoteGrant):  # a key may have to wait for its server
             plans.indexes[name] = None
         else:
-            if plans.allows_key is None:
-                plans.allows_key = lru_cache(PLANS_MAX)(routing_key_checker(session))
-            plans.indexes[name] = (*indexes, partial(plans.allows_key, exchange))
+            plans.indexes[name] = (*indexes, plans.memoize(partial(routing_key_checker(session), exchange)))
     return key_class(args, plans.indexes)
 
 

@@ -23,6 +23,7 @@ from tests.sweeps import sweep
 SORTERS = (sorter_reference, sorter)
 QUEUES = ("q0", "q1", "q2", "q3")
 EXCHANGES = {"t": "topic", "u": "topic", "d": "direct", "f": "fanout", "r": "x-rtopic", "h": "x-modulus-hash"}
+EXCHANGES["c"] = "x-consistent-hash"
 ALTERNATES = {"u": "d", "d": "f"}
 WORDS = ("a", "b", "é", "", "*", "#")
 
@@ -44,8 +45,10 @@ def _change_bindings(client: Client, draw: random.Random, bound: list[tuple[str,
             unbind = m.ExchangeUnbind(destination=target, source=source, routing_key=key)
             client.call(unbind, m.ExchangeUnbindOk)
         return
-    source, key = draw.choice("tttuudfrh"), _key(draw, 2)
-    target = draw.choice(QUEUES if draw.random() < 0.85 else "tudfudfrh")
+    source, key = draw.choice("tttuudfrhc"), _key(draw, 2)
+    if source == "c":
+        key = draw.choice("123")
+    target = draw.choice(QUEUES if draw.random() < 0.85 else "tudfudfrhc")
     bound.append((source, target, key))
     if target in QUEUES:
         client.call(m.QueueBind(queue=target, exchange=source, routing_key=key), m.QueueBindOk)
@@ -72,7 +75,7 @@ def _play(seed: int) -> list[object]:
         expected: dict[str, list[bytes]] = {queue: [] for queue in QUEUES}
         frames, unroutable = [], []
         for number in range(60):
-            exchange = draw.choice(("", *"ttttuudfrh"))
+            exchange = draw.choice(("", *"ttttuudfrhc"))
             key = _key(draw, 3) if exchange else draw.choice(QUEUES)
             body = b"%d" % number + bytes(draw.choice((0, 200, 2000)))
             properties = BasicProperties(user_id="guest" if draw.random() < 0.1 else None)
@@ -173,6 +176,22 @@ def test_burst_of_new_keys_takes_as_many_calls_as_one_message(exchange: str, bin
         for data in (frames[0], frames[1], b"".join(frames[2:]))
     )
     assert again == one == burst
+
+
+@pytest.mark.skipif(not sorter.COMPILED, reason="the reference calls functions for each run")
+@pytest.mark.parametrize("kind", ["x-consistent-hash", "x-modulus-hash"])
+def test_hash_costs_a_new_key_few_calls_and_a_known_key_none(kind: str) -> None:
+    """However many bindings there are."""
+    broker = Loopback()
+    publisher(broker).call(m.ExchangeDeclare(exchange="x", type=kind), m.ExchangeDeclareOk)
+    client = _bound(broker, "x", [str(weight) for weight in range(1, 101)])
+    frames = [content(1, f"k.{number}", b"x", exchange="x") for number in range(51)]
+    client.write(frames[0])
+    one, new, known = (
+        _calls(lambda data=data: broker.frontend.receive(client.conn, data))  # type: ignore[misc]  # a default
+        for data in (frames[0], b"".join(frames[1:]), b"".join(frames[1:]))
+    )
+    assert known == one < new <= one + 3 * 50
 
 
 @pytest.mark.parametrize(
