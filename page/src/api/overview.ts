@@ -35,6 +35,8 @@ export interface NodeRow {
   uptime?: number;
   /** The rate is in milliseconds a second. */
   cpu_ms_details?: { rate: number };
+  /** The share of the time in which its busiest event loop has work. */
+  loop_busy?: number;
   mem_used?: number;
   mem_limit?: number;
   mem_alarm?: boolean;
@@ -70,6 +72,18 @@ export interface Status {
   shards: Shard[];
   /** Risks in how the cluster is set up. */
   warnings: { name: string; text: string }[];
+  /** Behind a balancer, a node of 1.2 may answer, and it has no such field. */
+  upgrade?: Upgrade;
+}
+
+/** The lists but `cures` have the names of nodes. All are empty when no upgrade is under way. */
+export interface Upgrade {
+  held_by: string[];
+  not_held_by: string[];
+  older: string[];
+  down: string[];
+  /** What this release corrects only when the upgrade has ended. */
+  cures: string[];
 }
 
 export interface ClusterOverview extends Overview {

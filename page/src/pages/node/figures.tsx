@@ -14,6 +14,7 @@ export function NodeFigures({ node, shards }: { node: NodeRow; shards: readonly 
       <Stat name={texts.leads} value={ofQueues.filter(({ leader }) => leader === name).length} />
       {node.running && <Stat name={texts.connections} value={node.sockets_used} />}
       {node.cpu_ms_details && <Stat name={texts.processor} value={percent(node.cpu_ms_details.rate / 1000)} />}
+      {node.loop_busy !== undefined && <Stat name={texts.loop} value={percent(node.loop_busy)} />}
       {node.uptime !== undefined && <Stat name={texts.uptime} value={duration(node.uptime)} />}
     </dl>
   );

@@ -5,7 +5,7 @@ import { NodeLink } from "../../components/node-link";
 import { NodeText } from "../../components/node-text";
 import { isAdministrator } from "../../state/session";
 import { t } from "../../i18n";
-import { count, duration, size, timestamp } from "../../i18n/format";
+import { count, duration, percent, size, timestamp } from "../../i18n/format";
 import { DrainButton } from "./drain-button";
 import { Moves } from "./moves";
 import { Processor } from "./processor";
@@ -29,7 +29,8 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
             <tr>
               <th>{texts.name}</th><th>{texts.state}</th>{hasPlaces && <th>{more.place}</th>}
               <th class="n">{more.votes}</th><th class="n">{texts.leads}</th>
-              <th class="n">{texts.connections}</th><th class="n">{texts.processor}</th><th class="n">{texts.memory}</th>
+              <th class="n">{texts.connections}</th><th class="n">{texts.processor}</th>
+              <th class="n" title={texts.loopHint}>{texts.loop}</th><th class="n">{texts.memory}</th>
               <th class="n">{texts.disk}</th><th class="n">{texts.uptime}</th>{mayDrain && <th class="n">{more.actions}</th>}
             </tr>
           </thead>
@@ -48,6 +49,7 @@ export function Nodes({ cluster, nodes, shards }: { cluster: Cluster; nodes: rea
                   <td class="n">
                     {node?.cpu_ms_details ? <Processor msPerS={node.cpu_ms_details.rate} processes={processes.length || 1} /> : "–"}
                   </td>
+                  <td class="n">{shown(node?.loop_busy, percent)}</td>
                   <td class="n">{shown(node?.mem_used, size)}</td>
                   <td class="n">{shown(node?.disk_free, size)}</td>
                   <td class="n">{shown(node?.uptime, duration)}</td>
