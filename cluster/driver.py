@@ -166,6 +166,7 @@ class Driver:
         self.persisted: Callable[[int, Mapping[int, int]], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
+        self.turn_count = 0
 
     def attach(
         self,
@@ -285,6 +286,7 @@ class Driver:
         self._is_turn_scheduled = False
         if self._stopped:
             return
+        self.turn_count += 1
         began_s = time.perf_counter()
         try:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.

@@ -31,6 +31,7 @@ from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.actions import NodeActions
 from node.management.administration import Administration
+from node.management.alarms import full_loop
 from node.management.alarms.table import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
@@ -461,6 +462,7 @@ class Node:
         self._guest_warning = GuestWarning(
             lambda: core.metadata.accounts.user("guest"), self._login_gate.admits_guest
         )
+        self._loop_watch = full_loop.LoopWatch(self._view, lambda: self._driver.turn_count)
         self._cluster_stats = ClusterStats(self._build_local_stats(), self._queries)
         self._build_scrubber()
         self._status = CoreStatus(
@@ -478,6 +480,7 @@ class Node:
                 LocalAlarm("split_cluster", lambda: split_alarm(config, core.host.roster)),
                 LocalAlarm("no_seeds", lambda: no_seeds_alarm(config, core.host.roster)),
                 LocalAlarm("link_stalled", lambda: self._links.alarm),
+                LocalAlarm("loop_full", self._loop_watch.alarm),
                 LocalAlarm("damaged_store", lambda: self._scrubber.status().damage_alarm()),
                 LocalAlarm("scrub", lambda: self._scrubber.status().scrub_alarm()),
             ],
@@ -485,6 +488,7 @@ class Node:
             cluster_id=self._resources.directory.identity.cluster_id,
             flushes_ms=self._writer.flushes_ms,
             reclaimable_bytes=lambda: self._environment.space.reclaimable_bytes,
+            turn_count=lambda: self._driver.turn_count,
             scrub=self._scrubber.status,
             holders=self._memory_holders,
             warnings=lambda: [
@@ -531,6 +535,7 @@ class Node:
             disk_bytes_min=max(config.disk_free_bytes_min, self._environment.space.low_bytes),
             disk_free_bytes=lambda: self._environment.space.free_bytes,
             plugins=running_plugins(port.setting for port, _ in configured_ports(config)),
+            loop_busy_share=lambda: self._loop_watch.use.busy_share,
         )
         return LocalStats(
             config.name,
@@ -561,6 +566,8 @@ class Node:
             resources.metrics, resources.metrics_tls, resources.tls.wrap_for_http
         )
         self._housekeeping.start(self._driver)
+        self._driver.repeat(full_loop.POLL_MS, self._loop_watch.poll)
+        self._spawn(self._loop_watch.run())
         self._scrubber.start()
         if self._siblings.is_supervised:
             self._join_process_group()

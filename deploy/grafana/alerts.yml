@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|scrub|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -74,6 +74,15 @@ groups:
         annotations:
           summary: "the backlog of an exclusive queue holds up its publishers"
           description: "`warren status` names the queue and its connection, and says what to do."
+
+      # Do not alert on the busy share alone: a loop can be busy with a small part of what it could carry.
+      - alert: WarrenLoopIsFull
+        expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"loop_full"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "an event loop of {{ $labels.instance }} is full, so its clients wait"
+          description: "A process uses only one core. `warren status` names the cause, and what helps with this load."
 
       - alert: WarrenScrubNeedsAttention
         expr: max by (job, instance) (warren_alarm{job="warren", alarm=~"scrub"}) > 0

@@ -13,7 +13,10 @@ from node.session.clients.client import Row
 
 _SUMMED_LIMIT_FIELDS = ("fd_total", "sockets_total", "mem_limit")
 _ALARM_FIELDS = ("mem_alarm", "disk_free_alarm")
-_SHOWN_FIELDS = ("name", "running", "os_pid", "uptime", "mem_used", "mem_limit", "sockets_used")
+_SHOWN_FIELDS = (
+    "name", "running", "os_pid", "uptime", "mem_used", "mem_limit", "sockets_used", "cpu_ms", "cpu_ms_details",
+    "loop_busy",
+)  # fmt: skip
 NODE_WIDE_FIELD = "disk_free"
 """The one sampled number that is the same for all processes of a node. The others add up."""
 _REPLICA_ROLES = ("leader", "voter", "learner")
@@ -96,6 +99,8 @@ def fold_node_row(node: str, processes: list[Row]) -> Row:
         row[f"{key}_details"] = {"rate": round(rate, 2)}
     row |= {key: sum([each[key] for each in running]) for key in _SUMMED_LIMIT_FIELDS}
     row |= {key: any(each[key] for each in running) for key in _ALARM_FIELDS}
+    if shares := [each["loop_busy"] for each in running if "loop_busy" in each]:  # 1.2 does not report it
+        row["loop_busy"] = max(shares)
     row["behind"] = [item for each in running for item in each.get("behind", ())]
     row["alarms"] = _distinct_alarms(running)
     row["partitions"] = list(by_node((name, name) for each in running for name in each["partitions"]))

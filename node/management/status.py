@@ -31,7 +31,7 @@ from node.management.interfaces import (
     WarningStatus,
 )
 from node.management.memory_holders import MemoryHolders, MemoryUse
-from node.management.metrics.core import SpanCounts
+from node.management.metrics.core import SpanCounts, processor_metrics
 from node.management.processes import fold_moves
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.queries import Queries, read_row
@@ -139,6 +139,7 @@ class CoreStatus:
         flushes_ms: Histogram,
         warnings: Callable[[], list[WarningStatus]] = list,
         reclaimable_bytes: Callable[[], int] = int,
+        turn_count: Callable[[], int] = int,
         scrub: Callable[[], ScrubStatus] = ScrubStatus,
         cluster_id: str = "",
         holders: MemoryHolders | None = None,
@@ -155,6 +156,7 @@ class CoreStatus:
         self._siblings = siblings
         self._log_bytes = log_bytes
         self._reclaimable_bytes = reclaimable_bytes
+        self._turn_count = turn_count
         self._scrub_status = scrub
         self._warnings = warnings
         self._memory_holders = holders or MemoryHolders(view)
@@ -295,6 +297,7 @@ class CoreStatus:
         text = "Unused space that `warren disks shrink` would give back to the file system."
         view, spans = self._view, self.spans
         return [
+            *processor_metrics(self._turn_count()),
             *view.metrics.of_parts(),
             *[metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(view)],
             *view.metrics.latencies(self._flushes_ms),

@@ -22,9 +22,16 @@ _STALLS = {
     ),
     Health.STARVED: (
         "{name} is starved of processor time: it falls behind by up to {delay}",
-        "raise its limit of CPU, or take load off its machine and keep that from swapping",
+        (
+            "if it gets less than a core for each process, raise its limit of CPU, or take load off its machine and "
+            "keep that from swapping; otherwise give it less work"
+        ),
     ),
 }
+_WHOLE_CORE_REMEDY = (
+    "it already has a whole core, and cannot use more: give it less work; "
+    "if this lasts for a minute, the alarm loop_full says how"
+)
 
 
 def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) -> Iterator[Finding]:
@@ -35,6 +42,8 @@ def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) 
         # An alarm outlasts the figure by a moment, and then names the least that can have raised it.
         delay_ms = max(report.write_ms if cause is Health.SLOW_DISK else report.pause_ms, LATE_MS)
         fact = fact.format(name=f"this node ({name})" if is_own else name, delay=f"{delay_ms / 1000:.1f} s")
+        if cause is Health.STARVED and is_own and context.health.fills_whole_core:
+            remedy = _WHOLE_CORE_REMEDY
         effect = "no majority of the nodes would do better, so it stays in service"
         if Health.DEGRADED in report.health:
             effect = "it gives up its leaderships"

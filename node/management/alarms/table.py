@@ -77,6 +77,7 @@ ALARMS: Final = (
     Alarm("work_paused", Severity.WARNING, clients.check_paused_jobs),
     Alarm("dead_letters", Severity.WARNING, clients.check_waiting_letters),
     Alarm("slow_subscriber", Severity.WARNING, backlogs.check_slow_subscribers),
+    Alarm("loop_full", Severity.WARNING, None),
     Alarm("clock", Severity.CRITICAL, replicas.check_clock),
     Alarm("time", Severity.INFO, replicas.check_log_times),
     Alarm("move_stuck", Severity.WARNING, members.check_moves),

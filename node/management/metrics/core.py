@@ -1,5 +1,6 @@
-"""Warren's metrics of a node that need no core: those of its status, and the counts of exported spans."""
+"""Warren's metrics of a node that need no core: those of its status and its processor, and the counts of spans."""
 
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
@@ -7,6 +8,7 @@ from typing import Any
 from cluster.membership.moves import MoveKind
 from cluster.roster import State
 from node.management.interfaces import Metric, NodeStatus, Samples, ShardStatus, samples_by_label
+from node.system.processor import read_thread_times
 
 SITE_ROLES = ("primary", "standby", "retired")
 
@@ -44,6 +46,29 @@ def status_metrics(status: NodeStatus) -> list[Metric]:
         ),
         *_shard_metrics(status),
         *_membership_metrics(status),
+    ]
+
+
+def processor_metrics(turn_count: int) -> list[Metric]:
+    """Call it on the thread of the event loop."""
+    times = read_thread_times()
+    return [
+        Metric.counter(
+            "process_cpu_seconds", "Processor time of the process, with all its threads.", time.process_time()
+        ),
+        Metric.counter(
+            "loop_busy_seconds",
+            "Time in which the event loop ran or waited for a processor. Its rate is the busy share, at most 1.",
+            times.busy_s,
+        ),
+        Metric.counter(
+            "loop_cpu_wait_seconds",
+            "The part of the busy time in which a limit of CPU or other programs kept the event loop from running.",
+            times.waited_s,
+        ),
+        Metric.counter(
+            "loop_turns", "Turns of the event loop. They get fewer and longer as it fills up.", turn_count
+        ),
     ]
 
 

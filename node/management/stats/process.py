@@ -27,6 +27,7 @@ class ProcessStats:
     disk_bytes_min: int
     disk_free_bytes: Callable[[], int]
     plugins: frozenset[str] = PLUGINS_BUILT_IN
+    loop_busy_share: Callable[[], float] = float
     started_s: float = field(default_factory=time.monotonic)
 
     def row(self) -> Row:
@@ -53,6 +54,7 @@ class ProcessStats:
             "proc_used": len(os.listdir("/proc/self/task")),
             "processors": os.cpu_count() or 1,
             "cpu_ms": int(time.process_time() * 1000),
+            "loop_busy": round(self.loop_busy_share(), 2),
             "run_queue": 0,
             "gc_num": sum([each["collections"] for each in gc.get_stats()]),
             "rates_mode": "basic",

@@ -6,7 +6,7 @@ from typing import Final
 
 from cluster.membership.availability import Readiness
 from cluster.membership.outage import Outage, collapse_process_names
-from cluster.membership.stall_detector import LATE_MS
+from cluster.membership.stall_detector import LATE_MS, SATURATED_CPU_SHARE
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import LeaveReason, State, node_name_of
@@ -191,6 +191,12 @@ class ClusterHealth:
         if Health.STALLED in detector.health:
             return True
         return Health.STARVED in detector.health and self._health.usual_ms() is not None
+
+    @property
+    def fills_whole_core(self) -> bool:
+        """Whether this process is saturated although it hardly waits for the processor."""
+        stalls = self._health.stalls
+        return stalls.is_saturated and stalls.processor_share >= SATURATED_CPU_SHARE
 
     def is_starved(self, node: int) -> bool:
         """Whether a node that is not in contact may still run."""

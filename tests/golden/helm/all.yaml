@@ -1425,7 +1425,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|scrub|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1505,6 +1505,16 @@ spec:
       expr: max by (job, instance) (warren_alarm{job="shop-warren-nodes", namespace="sales",
         alarm=~"slow_subscriber"}) > 0
       for: 1m
+      labels:
+        severity: warning
+    - alert: WarrenLoopIsFull
+      annotations:
+        description: A process uses only one core. `warren status` names the cause,
+          and what helps with this load.
+        summary: an event loop of {{ $labels.instance }} is full, so its clients wait
+      expr: max by (job, instance) (warren_alarm{job="shop-warren-nodes", namespace="sales",
+        alarm=~"loop_full"}) > 0
+      for: 5m
       labels:
         severity: warning
     - alert: WarrenScrubNeedsAttention

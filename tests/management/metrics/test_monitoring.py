@@ -22,7 +22,7 @@ def _rows(page: Path, heading: str) -> list[str]:
 
 
 def test_page_names_a_few_metrics_to_watch() -> None:
-    assert len(_rows(PAGE, "Metrics to watch")) == 9
+    assert len(_rows(PAGE, "Metrics to watch")) == 10
 
 
 @pytest.mark.parametrize(

@@ -268,6 +268,7 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
     watched.run(4_000)
     assert (Health.STALLED in stalls.health) is is_stalled
     assert "n1 is starved" in watched.alarms(3)["peer_starved"]
+    assert ("limit of CPU" in watched.alarms(1)["starved"]) is is_stalled, "beyond one core, that cannot help"
     assert watched.seen_alarms == {"starved", "peer_starved"}
 
 

@@ -28,7 +28,7 @@ MEMORY_PARTS = (
 RABBIT_NODE_PREFIX = "rabbit@"
 """Tools such as the Nagios checks prefix node names with this."""
 ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
-TRAILING_COLUMNS = ("cpu_ms", "cpu_ms_details")
+TRAILING_COLUMNS = ("cpu_ms", "cpu_ms_details", "loop_busy")
 """They come after all other fields, because scripts count the columns of CSV."""
 
 
