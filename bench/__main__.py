@@ -14,6 +14,7 @@ from bench import commands, growth, large, machine, micro, moves, page, perftest
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
+from bench.mqtt.brokers import RABBITMQ
 from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
 from bench.published import saved, tables
 from bench.tables import plain
@@ -57,6 +58,10 @@ def _publish(options: argparse.Namespace) -> int:
     _log(f"parts to measure: {', '.join(plans) or 'none'}")
     completed = [_run_in_time(options, name, plan) for name, plan in plans.items()]
     published = saved.resume(about)
+    if options.part:
+        published = saved.with_older_parts(
+            {name: each for name, each in published.items() if name in options.part}
+        )
     if reason := saved.objection(published):
         print(f"bench: not published, because {reason}. --publish measures only those.", file=sys.stderr)
         return 1
@@ -69,6 +74,8 @@ def _obstacle(plans: dict[str, Plan]) -> str | None:
     """What would otherwise fail only after many minutes."""
     if plans.keys() & {"mqtt", "wide"} and shutil.which("mosquitto") is None:
         return "Mosquitto is not on PATH"
+    if not any(need.contender.startswith(RABBITMQ) for need in tables.needs() if need.part in plans):
+        return None
     try:
         rabbitmq.installed_version()
     except ClusterError as error:
@@ -137,7 +144,7 @@ def _parser() -> argparse.ArgumentParser:
         "--publish",
         action="store_true",
         help="measure what the manual shows, and rewrite its figures; it resumes from the parts that are saved "
-        "for this code, or with --part measures those parts again",
+        "for this code; with --part, it measures those parts, and keeps the published figures of the others",
     )
     parser.add_argument(
         "--minutes", type=float, metavar="N", help="leave out the parts that would not end within so many"

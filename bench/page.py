@@ -1,6 +1,6 @@
-"""Writes every measured figure of the manual and of the README, and their chart, from one run of one commit.
+"""Writes every measured figure of the manual and of the README, and their chart. The page names each part's run.
 
-python -m bench.page FILE...     publishes the saved parts of a run; without a file, it writes the pages again
+python -m bench.page FILE...     publishes these parts of a run in place of the older ones, and writes the pages
 """
 
 import argparse
@@ -8,15 +8,16 @@ import enum
 import json
 import statistics
 from pathlib import Path
+from typing import Any
 
 from bench import report, svg
 from bench.clusters import WARREN
 from bench.comparison import Series, ratios
 from bench.machine import ROOT
-from bench.mqtt.brokers import RABBITMQ
+from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
 from bench.published import saved
 from bench.published.saved import Published
-from bench.published.tables import COMPARISONS, LISTINGS, Comparison, Listing, Row
+from bench.published.tables import COMPARISONS, LISTINGS, SUBJECTS, Comparison, Listing, Row
 from bench.report import results_of
 from bench.tables import markdown
 
@@ -109,10 +110,28 @@ def _summary(published: Published) -> str:
 
 
 def _run(published: Published) -> str:
-    machine = published["mqtt"]["machine"]
+    """Parts belong to one run if they were measured on the same machine and the same code."""
+    runs: dict[tuple[object, ...], list[str]] = {}
+    for part in SUBJECTS:
+        runs.setdefault(saved.identity(published[part]["machine"]), []).append(part)
+    paragraphs = []
+    for parts in runs.values():
+        machine = {key: value for part in parts for key, value in published[part]["machine"].items()}
+        subjects = f"The figures for {_enumerate([each for part in parts for each in SUBJECTS[part]])}"
+        paragraphs.append(f"{subjects if len(runs) > 1 else 'All figures'} come from {_describe(machine)}")
+    return "\n\n".join(paragraphs)
+
+
+def _enumerate(words: list[str]) -> str:
+    return " and ".join(filter(None, [", ".join(words[:-1]), words[-1]]))
+
+
+def _describe(machine: dict[str, Any]) -> str:
+    rivals = [f"{name} {machine[name.lower()]}" for name in (RABBITMQ, MOSQUITTO) if name.lower() in machine]
+    beside = f" beside {_enumerate(rivals)}" if rivals else ""
     return (
-        f"All figures come from one run on {machine['taken'].split()[0]}, of Warren {machine['warren']} "
-        f"(commit {machine['product']}) beside RabbitMQ {machine['rabbitmq']} and Mosquitto {machine['mosquitto']}. "
+        f"one run on {machine['taken'].split()[0]}, of Warren {machine['warren']} "
+        f"(commit {machine['product']}){beside}. "
         f"The machine has {machine['cores']} cores ({machine['processor']}), {machine['memory_gib']} GiB of memory "
         f"and Python {machine['python']}."
     )
@@ -189,9 +208,7 @@ def main() -> None:
     parser.add_argument("files", nargs="*", type=Path, help="the parts of a run, from bench/results")
     files = sorted(parser.parse_args().files, key=lambda file: file.name)  # each name begins with its time
     try:
-        published = (
-            saved.join(json.loads(file.read_text()) for file in files) if files else saved.load_published()
-        )
+        published = saved.with_older_parts(saved.join(json.loads(file.read_text()) for file in files))
     except ValueError as error:
         parser.error(str(error))
     if reason := saved.objection(published):

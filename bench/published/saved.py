@@ -27,7 +27,7 @@ def resume(machine: Mapping[str, Any]) -> Published:
     """What `--publish` has measured so far on this machine and this code."""
     files = sorted(report.RESULTS.glob(f"*-{SUFFIX}.json"))
     documents = [json.loads(file.read_text()) for file in files]
-    return join(each for each in documents if _identity(each["machine"]) == _identity(machine))
+    return join(each for each in documents if identity(each["machine"]) == identity(machine))
 
 
 def join(documents: Iterable[Document]) -> Published:
@@ -39,7 +39,7 @@ def join(documents: Iterable[Document]) -> Published:
     published: dict[str, Document] = {}
     identities = set()
     for document in documents:
-        identities.add(_identity(document["machine"]))
+        identities.add(identity(document["machine"]))
         if len(identities) > 1 or document["machine"]["is_dirty"]:
             raise ValueError("the parts were not measured on one machine and one unmodified commit")
         if workloads := _complete_workloads(document):
@@ -49,6 +49,12 @@ def join(documents: Iterable[Document]) -> Published:
                 "workloads": before["workloads"] | workloads,
             }
     return published
+
+
+def with_older_parts(newer: Published) -> Published:
+    """The parts of which `newer` has no workload stay as they were published. No part mixes two runs."""
+    older = load_published() if (report.RESULTS / "published.json").exists() else {}
+    return {**older, **newer}
 
 
 def lacking(published: Published) -> dict[str, Plan]:
@@ -67,7 +73,7 @@ def objection(published: Published) -> str | None:
     return f"these lack rounds of the published plan: {', '.join(missing)}" if missing else None
 
 
-def _identity(machine: Mapping[str, Any]) -> tuple[object, ...]:
+def identity(machine: Mapping[str, Any]) -> tuple[object, ...]:
     return tuple(machine[key] for key in ("product", "is_dirty", "processor", "cores", "python"))
 
 

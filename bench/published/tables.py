@@ -41,6 +41,19 @@ MINUTES = {
     "standby": 1.7,
 }
 """About how long each plan takes on two idle cores."""
+SUBJECTS = {
+    "workloads": ("queues over AMQP 0-9-1",),
+    "protocols": ("AMQP 1.0", "STOMP"),
+    "mqtt": ("the rates of MQTT",),
+    "stream-protocol": ("streams",),
+    "wide": ("fleets of devices",),
+    "node-down": ("one node down",),
+    "fairness": ("fair queues",),
+    "nodes": ("more nodes",),
+    "standby": ("a standby",),
+    "sizing": ("the tested sizes",),
+}
+"""What the page calls each part, where it says from which run the figures come."""
 
 
 class Row(NamedTuple):

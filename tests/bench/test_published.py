@@ -115,6 +115,27 @@ def test_a_part_that_is_named_is_measured_again(bench: Bench) -> None:
     assert bench.publish("--part", "mqtt") == (0, {"mqtt": EVERYTHING["mqtt"]})
 
 
+def test_a_single_part_is_published_from_other_code_and_the_page_names_both_runs(
+    bench: Bench, docs: Path
+) -> None:
+    bench.publish()
+    assert "All figures come from one run" in (docs / page.PAGE).read_text()
+    bench.about = {key: value for key, value in MACHINE.items() if key not in ("rabbitmq", "mosquitto")}
+    bench.about["product"] = "newer"
+    assert bench.publish("--part", "nodes") == (0, {"nodes": EVERYTHING["nodes"]})
+    older, newer = [line for line in (docs / page.PAGE).read_text().splitlines() if "from one run" in line]
+    assert f"(commit {MACHINE['product']}) beside RabbitMQ 4.2.0" in older and "more nodes" not in older
+    assert newer.startswith("The figures for more nodes come from") and "(commit newer). " in newer
+
+
+def test_a_single_part_that_is_incomplete_is_not_published(bench: Bench) -> None:
+    bench.publish()
+    before = saved.load_published()
+    bench.about["product"], bench.failing = "newer", {"1m"}
+    assert bench.publish("--part", "workloads")[0] == 1
+    assert saved.load_published() == before
+
+
 def test_nothing_is_resumed_from_other_code(bench: Bench) -> None:
     bench.publish()
     bench.about["product"] = "another"
@@ -197,7 +218,7 @@ def test_each_part_has_the_workloads_that_the_tables_show() -> None:
         "standby": (standby.RATE, standby.COPY),
     }
     assert [need for need in tables.needs() if need.workload not in known[need.part]] == []
-    assert tables.MINUTES.keys() == tables.PLANS.keys() <= PARTS.keys()
+    assert tables.MINUTES.keys() == tables.SUBJECTS.keys() == tables.PLANS.keys() <= PARTS.keys()
 
 
 def test_the_manual_shows_the_published_run(docs: Path) -> None:
