@@ -9,6 +9,7 @@ from functools import partial
 from bench import generator, tasks
 from bench.clusters import Cluster, ClusterError, cpu_s
 from bench.generator import Figures, LoadError, Settings
+from bench.probes import peak_memory
 from bench.workload import Plan, Workload
 
 TOPOLOGY = (
@@ -34,6 +35,7 @@ PROGRESS = {
     "p50_ms": "p50 {:.1f}",
     "p99_ms": "p99 {:.1f} ms",
     "core_percent": "CPU {:.0f} %",
+    "peak_mib": "peak {:.0f} MiB",
 }
 
 
@@ -86,6 +88,7 @@ def compare(
     A machine's speed can halve within minutes, so only interleaved figures can be compared.
     """
     results: Results = {}
+    one_round = _measure_with_peak if len(ours) > 1 else measure
     for workload in workloads:
         contenders = {cluster.name: (workload, cluster) for cluster in ours}
         if rival is not None:
@@ -96,7 +99,7 @@ def compare(
             with recording_errors(unprepared[name]):
                 prepare(variant, cluster)
         ready = {
-            name: partial(measure, *pair, plan)
+            name: partial(one_round, *pair, plan)
             for name, pair in contenders.items()
             if not unprepared[name].error
         }
@@ -164,6 +167,14 @@ def measure(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
     if workload.settings.get("window") != 0 and figures.get("missing", 0) > 0:
         figures["lost_or_late"] = figures["missing"]
     return figures
+
+
+def _measure_with_peak(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
+    """Also the peak of private memory, added up over the nodes. Its samples take time, so only beside a baseline."""
+    with contextlib.ExitStack() as stack:
+        peaks = [stack.enter_context(peak_memory(pid)) for pid in cluster.pids()]
+        figures = measure(workload, cluster, plan)
+    return figures | {"peak_mib": sum(peak.result() for peak in peaks) / 2**20}
 
 
 def _refill(cluster: Cluster, declared: Settings, settings: Settings) -> None:

@@ -19,6 +19,7 @@ NOTES = {
     "caught_up_s": "caught up after {} s",
     "left": "{} still queued at the end",
     "over_best": "{} times the optimal time",
+    "peak_mib": "up to {} MiB on all nodes",
     "idle_max_ms": "a worker was idle for up to {} ms",
 }
 """Figures that only some workloads have."""
