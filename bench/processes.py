@@ -17,6 +17,7 @@ from bench.clusters import BASELINE, Warren, cpu_s, private_bytes
 from bench.comparison import Results, Series, in_turns, progress_line, ratios, topology
 from bench.generator import Figures, Settings
 from bench.mqtt import loads
+from bench.mqtt.brokers import wait_until_at_rest
 from bench.mqtt.measure import HANDSHAKES
 from bench.scaling import FLAT_BACKLOG, LOAD, capped_together, fill_wal
 from bench.tables import Table, number, with_spread
@@ -138,6 +139,9 @@ def _round(cluster: Warren, job: str, settings: Settings) -> Figures:
 
     hosts = cluster.amqps_hosts if settings.get("tls") else cluster.hosts
     pids = list(itertools.chain(*groups))
+    wait_until_at_rest(
+        pids, len(cluster.nodes)
+    )  # under a cap, what is left over would take ten times as long
     figures = generator.run_within(
         capped(), job, cluster.mqtt_hosts if job == "mqtt" else hosts, settings | generator.watching(pids)
     )

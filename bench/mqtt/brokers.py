@@ -38,12 +38,16 @@ class Broker:
 
     def wait_until_at_rest(self) -> None:
         """Cleaning up after a thousand clients takes a broker seconds, which must not fall into another's turn."""
-        deadline = time.monotonic() + REST_S_MAX
-        while time.monotonic() < deadline:
-            before = sum(map(cpu_s, self.pids))
-            time.sleep(REST_CHECK_S)
-            if sum(map(cpu_s, self.pids)) - before < REST_CORES * REST_CHECK_S * len(self.hosts):
-                return
+        wait_until_at_rest(self.pids, len(self.hosts))
+
+
+def wait_until_at_rest(pids: list[int], nodes: int) -> None:
+    deadline = time.monotonic() + REST_S_MAX
+    while time.monotonic() < deadline:
+        before = sum(map(cpu_s, pids))
+        time.sleep(REST_CHECK_S)
+        if sum(map(cpu_s, pids)) - before < REST_CORES * REST_CHECK_S * nodes:
+            return
 
 
 @contextlib.contextmanager

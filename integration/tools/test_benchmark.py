@@ -1,6 +1,8 @@
 """The benchmark's clients on real nodes: each job does all of its work, and counts it truly."""
 
+import contextlib
 import zlib
+from pathlib import Path
 
 import pika
 import pytest
@@ -12,6 +14,7 @@ from bench.generator import Figures, Settings
 from bench.workload import Plan, Workload
 from bench.workloads import HABITS, ROUTED
 from integration.harness import HOST, Cluster
+from integration.helpers.tls_cluster import ABOVE, TlsCluster
 
 SECONDS_MAX = 30
 BACKLOG = 200
@@ -36,6 +39,17 @@ def test_a_consumer_with_a_prefetch_of_one_empties_a_full_queue(clients: Remote)
     found = _measure(clients, "traffic", {"producers": 0, "prefetch": 1, "ack": 1, "warmup": 0})
     assert BACKLOG - 1 <= found["consumed"] <= BACKLOG
     assert found["seconds"] < SECONDS_MAX
+
+
+@pytest.mark.long
+def test_cued_traffic_with_tls_is_complete_and_in_order(tmp_path: Path) -> None:
+    """A burst fills the socket, and each message spans two records."""
+    settings: Settings = {"tls": 1, "size": 20_000, "count": 1000, "seconds": SECONDS_MAX}
+    with TlsCluster(tmp_path) as secure:
+        hosts = [f"{HOST}:{secure.nodes[0].amqp + ABOVE}"]
+        generator.run("setup", hosts, settings)
+        found = generator.run_within(contextlib.nullcontext(), "traffic", hosts, settings)
+    assert (found["confirmed"], found["consumed"], found["disorder"]) == (1000, 1000, 0)
 
 
 def test_getting_ends_when_the_queue_is_empty(clients: Remote) -> None:
