@@ -27,6 +27,7 @@ from integration.harness import (
 )
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
+from integration.scaling.all_ports import children
 from integration.scaling.load import Load
 
 STEP = 5
@@ -41,10 +42,6 @@ def settings(processes: int, **more: object) -> dict[str, object]:
 
 def set_processes(node: Node, processes: int) -> None:
     node.file.write_text(re.sub(r"(?m)^processes = \d+", f"processes = {processes}", node.file.read_text()))
-
-
-def children(node: Node) -> list[int]:
-    return list(map(int, Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()))
 
 
 def is_alive(pid: int) -> bool:
