@@ -32,6 +32,11 @@ def node_name_of(name: str) -> str:
     return name.partition(PROCESS_SEPARATOR)[0]
 
 
+def process_of(name: str) -> int:
+    """Which process of its node the member of this name is."""
+    return int(name.partition(PROCESS_SEPARATOR)[2] or 1)
+
+
 class State(StrEnum):
     """joining -> active <-> leaving -> removed. A removed member is a `Tombstone`."""
 

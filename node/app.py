@@ -108,7 +108,9 @@ from node.system.logs import warn_always
 from node.system.memory import usage
 from node.system.memory_alarm import is_out_of_memory
 from node.system.restart import forbid_restart, restart
+lazy from node.net.handover import HandoverPort
 lazy from node.runtime.otlp.exporter import start_export  # most nodes never need it
+lazy from node.session.clients.handovers import Handovers
 
 logger = logging.getLogger(__name__)
 
@@ -608,6 +610,10 @@ class Node:
             self._fail,
         )
         self._spawn(participant.run())
+        core, siblings = self._core, self._siblings
+        if self._config.processes > 1 and siblings.inbox is not None:
+            parts = core.service(Handovers), self._listener, self._ports
+            HandoverPort(*parts, inbox=siblings.inbox, inbox_of=siblings.inbox_of).start()
 
     async def _serve_clients(self) -> None:
         resources = self._resources

@@ -16,7 +16,7 @@ from cluster.multiraft.host import Host, HostOptions
 from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
-from cluster.roster import Roster, node_name_of
+from cluster.roster import Roster, node_name_of, process_of
 from cluster.types import METADATA_GROUP, transient_group_of, transient_owner_of
 from node.broker.effects import QueueState, Rejection, Reply, Slice
 from node.broker.metadata.audit.trail import AuditLogEffect
@@ -216,6 +216,16 @@ class NodeCore:
 
     def leads(self, group: int) -> bool:
         return self.host.directory[group].leads
+
+    def sibling_with(self, group: int) -> int:
+        roster, own = self.host.roster, self.host.membership.member
+        if own is None or not METADATA_GROUP < group <= roster.shard_count:
+            return 0
+        voters = roster.placements[group].voters
+        for member in roster.processes_of(own.profile.node_name):
+            if member.id in voters:
+                return 0 if own.id in voters else process_of(member.name)
+        return 0
 
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:
         if owner := transient_owner_of(group):

@@ -3,7 +3,7 @@
 import asyncio
 from functools import lru_cache
 from time import perf_counter
-from typing import Final, Protocol, cast
+from typing import Any, Final, NamedTuple, Protocol, cast
 
 from node.auth.client_address import is_loopback, is_private
 from node.config.addresses import Address
@@ -43,12 +43,34 @@ def _local_end(host: str, port: int, *tls: str) -> LocalEnd:
     return LocalEnd(Address(host, port), *tls)
 
 
+class _TlsFacts(NamedTuple):
+    """It answers for an `ssl.SSLObject` that is in another process."""
+
+    protocol: str
+    suite: str
+
+    def version(self) -> str:
+        return self.protocol
+
+    def cipher(self) -> tuple[str]:
+        return (self.suite,)
+
+
+class SocketFacts(NamedTuple):
+    """What a client's socket takes along to another process: the extra info of its transport, and its counters."""
+
+    info: dict[str, Any]
+    received: tuple[int, int]
+    sent: tuple[int, int]
+
+
 class SocketEvents(Protocol):
     """What a socket reports to its listener."""
 
     def opened(
         self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None
     ) -> None: ...
+    def arrived(self, client: ClientSocket) -> None: ...
     def refuse(self, client: ClientSocket, reason: str) -> None: ...
     def received(self, conn: int, data: bytes, read_s: float) -> None: ...
     def answer_ping(self, conn: int, data: bytes) -> bytes: ...
@@ -65,6 +87,7 @@ class ClientSocket(asyncio.Protocol):
         "_bytes_since_pause",
         "_close_timer",
         "_has_eof",
+        "_info",
         "_is_ending",
         "_is_slow_reader",
         "_large_write_ranges",
@@ -88,6 +111,7 @@ class ClientSocket(asyncio.Protocol):
         self._listener = listener
         self._transport: asyncio.Transport | None = None
         self._buffers: BudgetedSocket | None = None  # None: the client is this node
+        self._info: dict[str, Any] | None = None  # of its first transport, if another process has accepted it
         self._is_ending = False  # True: the node sends no more, and drops what still comes
         self._has_eof = False  # True: the client has closed its side
         self._is_slow_reader = False  # True: more than `WRITE_HIGH_WATER_BYTES` wait for the client to read
@@ -119,10 +143,14 @@ class ClientSocket(asyncio.Protocol):
         """Whether a private address in `peer` would not show that the client is in a private network of this node."""
         if self._transport is None:
             return True
-        proxy = self._transport.get_extra_info("proxy_host")
-        return bool(self._transport.get_extra_info("is_relayed")) or (
-            proxy is not None and not is_private(proxy)
-        )
+        proxy = self._extra("proxy_host")
+        return bool(self._extra("is_relayed")) or (proxy is not None and not is_private(proxy))
+
+    def _extra(self, name: str, default: Any = None) -> Any:
+        if self._info is not None:
+            return self._info.get(name) or default
+        assert self._transport is not None
+        return self._transport.get_extra_info(name, default)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
@@ -132,14 +160,17 @@ class ClientSocket(asyncio.Protocol):
             paced.conn = self.conn
             self._buffers = paced.buffers
             self._buffers.end = self._shed
-        peer = transport.get_extra_info("peername") or (paced.accepted_from if paced else ("", 0))
+        peer = self._extra("peername") or (paced.accepted_from if paced else ("", 0))
         self.peer = str(Address(*peer[:2]))
         self.kind = transport.get_extra_info("client_kind", NETWORK)
-        own = transport.get_extra_info("sockname")
+        own = self._extra("sockname")
         if own and peer[1]:
-            tls = transport.get_extra_info("ssl_object")
-            name = transport.get_extra_info("server_name", "")
+            tls = self._extra("ssl_object")
+            name = self._extra("server_name", "")
             self.local = _local_end(*own[:2], *((tls.version(), tls.cipher()[0], name) if tls else ()))
+        if self._info is not None:
+            self._listener.arrived(self)
+            return
         self._listener.opened(
             self,
             self.peer,
@@ -175,10 +206,10 @@ class ClientSocket(asyncio.Protocol):
         """The socket's stats under RabbitMQ's field names; None: it is closed, or the client is this node."""
         if self._transport is None:
             return None
-        ends = [self._transport.get_extra_info(end) for end in ("sockname", "peername")]
+        ends = [self._extra(end) for end in ("sockname", "peername")]
         if not all(ends):
             return None
-        tls = self._transport.get_extra_info("ssl_object")
+        tls = self._extra("ssl_object")
         (host, port), (peer_host, peer_port) = [end[:2] for end in ends]
         now_s = asyncio.get_running_loop().time()
         return {
@@ -198,6 +229,41 @@ class ClientSocket(asyncio.Protocol):
             "ssl_protocol": tls.version() if tls else None,
             "ssl_cipher": tls.cipher()[0] if tls else None,
         }
+
+    @property
+    def transport(self) -> asyncio.Transport | None:
+        return self._transport
+
+    @property
+    def is_detachable(self) -> bool:
+        """Whether it could go to another process now, because none of its bytes are in this one."""
+        transport, paced = self._transport, self.paced_input
+        if transport is None or transport.is_closing() or transport.get_extra_info("has_messages"):
+            return False
+        is_drained = paced is not None and paced.sliced is None and not (paced.has_kept or self.unread_bytes)
+        return is_drained and self.is_paused and not (self._has_eof or self._is_ending)
+
+    def facts(self) -> SocketFacts:
+        info = {
+            name: self._extra(name)
+            for name in ("peername", "sockname", "proxy_host", "is_relayed", "server_name")
+        }
+        if self.local.tls_version:
+            info["ssl_object"] = _TlsFacts(self.local.tls_version, self.local.tls_cipher)
+        received, sent = self._received, self._sent
+        return SocketFacts(info, (received.total, received.count), (sent.total, sent.count))
+
+    def assume(self, facts: SocketFacts) -> None:
+        """Before it is opened: it is the socket that another process has had so far."""
+        self._info = facts.info
+        self._received.total, self._received.count = facts.received
+        self._sent.total, self._sent.count = facts.sent
+
+    def detach(self) -> asyncio.Transport:
+        """Give up the transport, and leave it as it is."""
+        transport, self._transport, self._buffers, self._is_ending = self._transport, None, None, True
+        assert transport is not None
+        return transport
 
     def pause_for(self, pause_s: float) -> None:
         """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""

@@ -75,6 +75,10 @@ class Layer(asyncio.Protocol, asyncio.Transport):
         """The lowest one, which the socket itself calls."""
         return self._socket.get_protocol()
 
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        """Replace the client's protocol."""
+        self._client = cast("asyncio.Protocol", protocol)
+
     def is_closing(self) -> bool:
         return self._socket.is_closing()
 

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Callable, Sequence
 from functools import partial
 from time import perf_counter
-from typing import assert_never
+from typing import Protocol, assert_never
 from weakref import WeakValueDictionary
 
 from cluster.membership.metadata_lease import CLOCK_AGE_MS_MAX
@@ -35,10 +35,12 @@ from node.session.interfaces import (
     CheckLogin,
     ClientsClosed,
     Close,
+    CopyBuilt,
     CopyOutrun,
     EventsDropped,
     Fault,
     LoginRefused,
+    Offer,
     Output,
     OversizedDelivery,
     PauseReading,
@@ -59,6 +61,8 @@ OVERDRAFT_PER_PAUSE_BYTES = 4 << 20
 """For each so much beyond the bound, a user beyond its share pauses once more: its reads may grow thirtyfold."""
 OVERFULL_PAUSES_MAX = 10
 """A longer pause could make a client miss its heartbeats."""
+GUESTS_SHARE_MAX = 0.75
+"""Of `connections_max`. A process with more clients takes none from the other processes."""
 CLIENTS_CLOSED_TEXT = (
     "%d clients are closed, and told: %s. Check the network, and whether this "
     "machine is short of processor time"
@@ -82,6 +86,26 @@ OVERSIZED_DELIVERY_TEXT = (
     "the client %s is sent the message at offset %d of stream %r, although it exceeds the client's frame size of %d "
     "bytes: if the client fails, raise its frame size"
 )
+
+_SocketOutput = (
+    Close
+    | Abort
+    | PauseReading
+    | ResumeReading
+    | StepBacklog
+    | LoginRefused
+    | RequestRefused
+    | OversizedDelivery
+)
+
+
+class HandoverHooks(Protocol):
+    """See handover.py."""
+
+    def execute(self, output: Offer | CopyBuilt, client: ClientSocket | None) -> None: ...
+    def arrive(self, conn: int) -> bool: ...
+    def poll(self) -> None: ...
+    def close(self) -> None: ...
 
 
 class Listener:
@@ -112,10 +136,11 @@ class Listener:
         self._check_lease = check_lease
         self._lease_check_due_s = 0.0
         self._frontend = frontend
-        self._schedule_turn = notice
+        self.schedule_turn = notice
         self._check_login = check_login
         self._connections_max = connections_max
         self._sockets: dict[int, ClientSocket] = {}
+        self.handover_port: HandoverHooks | None = None
         self._failed_logins = FailedLoginLog()
         self._slow_readers: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._closed_ports: WeakValueDictionary[int, SessionFactory] = WeakValueDictionary()  # by `id`
@@ -159,7 +184,7 @@ class Listener:
         self.check_lease(perf_counter())
         for conn in [conn for conn, client in self._sockets.items() if client.new_session is new_session]:
             self._frontend.close(conn, PORT_CLOSED_TEXT)
-        self._schedule_turn()
+        self.schedule_turn()
 
     def alarm(self) -> str | None:
         return self._acceptor.alarm()
@@ -167,12 +192,39 @@ class Listener:
     def close(self) -> None:
         """Abort every connection."""
         self.stop_accepting()
+        if self.handover_port is not None:
+            self.handover_port.close()
         for client in list(self._sockets.values()):
             client.abort()
 
     def accept(self, new_session: SessionFactory) -> ClientSocket:
         self._last_conn_id += 1
         return ClientSocket(self, self._last_conn_id, new_session)
+
+    @property
+    def has_room_for_guest(self) -> bool:
+        """For a client of another process. Some room is kept for those that the kernel brings."""
+        return len(self._sockets) < GUESTS_SHARE_MAX * self._connections_max
+
+    async def adopt(self, guest: ClientSocket, own: socket.socket) -> None:
+        """Open the socket of a client that another process has handed over."""
+        paced = PacedInput(lambda: guest, self._pacing, is_admitted=True)
+        paced.accepted = own
+        try:
+            own.setblocking(False)
+            await asyncio.get_running_loop().connect_accepted_socket(lambda: paced, own)
+        except OSError:
+            own.close()  # the client has gone already
+
+    def arrived(self, client: ClientSocket) -> None:
+        """Register a client whose session is there already."""
+        assert self.handover_port is not None
+        self.check_lease(perf_counter())
+        if id(client.new_session) in self._closed_ports or not self.handover_port.arrive(client.conn):
+            client.abort()
+            return
+        self._sockets[client.conn] = client
+        self.received(client.conn, b"", perf_counter())
 
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Register a new client, or refuse it. `certified_user` is the user that its certificate names."""
@@ -221,7 +273,7 @@ class Listener:
         if self._read_bytes >= READ_BYTES_MAX:
             self._read_bytes = 0
             self._check_bounds(conn, read_s)
-        self._schedule_turn()
+        self.schedule_turn()
 
     def _check_bounds(self, last_read: int, read_s: float) -> None:
         """Back-pressure stops a publisher only after a read, and a node cannot afford one of each of thousands."""
@@ -266,7 +318,7 @@ class Listener:
             self._slow_readers.pop(client.conn, None)
         pinned_bytes = client.pinned_bytes if size_bytes else 0
         self._frontend.unread(client.conn, size_bytes, pinned_bytes, is_full=client.is_full)
-        self._schedule_turn()
+        self.schedule_turn()
 
     def shed(self, client: ClientSocket, reason: str) -> None:
         """End a client for the memory of its socket. The reason would not reach one that does not read."""
@@ -275,7 +327,7 @@ class Listener:
         else:
             self.check_lease(perf_counter())
             self._frontend.close(client.conn, reason)
-            self._schedule_turn()
+            self.schedule_turn()
 
     def _client_backlog(self, conn: int) -> SocketBacklog:
         client = self._sockets.get(conn)
@@ -298,6 +350,8 @@ class Listener:
         """Report the write buffers of slow readers to the frontend. Call this periodically."""
         for client in list(self._slow_readers.values()):
             self.unread(client, client.unread_bytes)
+        if self.handover_port is not None:
+            self.handover_port.poll()
 
     def is_bare_handshake(self, conn: int, data: bytes) -> bool:
         return self._frontend.is_bare_handshake(conn, data)
@@ -310,7 +364,7 @@ class Listener:
         self._slow_readers.pop(conn, None)
         if self._sockets.pop(conn, None) is not None:
             self._frontend.disconnect(conn)
-            self._schedule_turn()
+            self.schedule_turn()
 
     def execute(self, outputs: list[Output]) -> None:
         for output in outputs:
@@ -320,37 +374,37 @@ class Listener:
                 continue
             if isinstance(output, CheckLogin | CheckAccess):
                 self._start_auth_check(output)
-                continue
-            if isinstance(output, EventsDropped | ClientsClosed | QueueMoved | CopyOutrun):
+            elif isinstance(output, EventsDropped | ClientsClosed | QueueMoved | CopyOutrun):
                 _log(output)
-                continue
-            if isinstance(output, Fault):
+            elif isinstance(output, Fault):
                 self._fault_log.warn(
                     FAULT_TEXT % (output.place, FAULT_OUTCOMES[output.owner_kind]), output.place, output.error
                 )
-                continue
-            client = self._sockets.get(output.conn)
-            if client is None:
+            elif isinstance(output, Offer | CopyBuilt):
+                assert self.handover_port is not None
+                self.handover_port.execute(output, self._sockets.get(output.conn))
+            elif (client := self._sockets.get(output.conn)) is None:
                 self._log_late_refusal(output)
-                continue
-            match output:
-                case Close():
-                    client.close(client_first=output.client_first)
-                case Abort(_, reason):
-                    logger.warning("the client %s is cut off: %s", client.peer, reason)
-                    client.abort()
-                case PauseReading():
-                    client.pause_reading()
-                case ResumeReading() | StepBacklog():
-                    self._resume(client, is_step=isinstance(output, StepBacklog))
-                case LoginRefused() | RequestRefused():
-                    self._log_refusal(client, output)
-                case OversizedDelivery(_, stream, offset, frame_max):
-                    self._oversized_log.warn(
-                        OVERSIZED_DELIVERY_TEXT % (client.peer, offset, stream, frame_max)
-                    )
-                case _:
-                    assert_never(output)
+            else:
+                self._execute_on(client, output)
+
+    def _execute_on(self, client: ClientSocket, output: _SocketOutput) -> None:
+        match output:
+            case Close():
+                client.close(client_first=output.client_first)
+            case Abort(_, reason):
+                logger.warning("the client %s is cut off: %s", client.peer, reason)
+                client.abort()
+            case PauseReading():
+                client.pause_reading()
+            case ResumeReading() | StepBacklog():
+                self._resume(client, is_step=isinstance(output, StepBacklog))
+            case LoginRefused() | RequestRefused():
+                self._log_refusal(client, output)
+            case OversizedDelivery(_, stream, offset, frame_max):
+                self._oversized_log.warn(OVERSIZED_DELIVERY_TEXT % (client.peer, offset, stream, frame_max))
+            case _:
+                assert_never(output)
 
     def _resume(self, client: ClientSocket, *, is_step: bool) -> None:
         """Thousands resume together when a lease returns or an alarm ends."""
@@ -377,7 +431,7 @@ class Listener:
 
     def _on_access_checked(self, request_id: int, answers: Answers, valid_ms: int) -> None:
         self._frontend.access_result(request_id, answers, valid_ms)
-        self._schedule_turn()
+        self.schedule_turn()
 
     def _log_late_refusal(self, output: Output) -> None:
         """What a client has sent takes effect after it has left, and only the log can tell that it did not."""

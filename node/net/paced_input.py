@@ -76,13 +76,15 @@ class PacedInput(asyncio.Protocol):
         "sliced",
     )  # fmt: skip
 
-    def __init__(self, factory: Callable[[], asyncio.Protocol], pacing: Pacing) -> None:
+    def __init__(
+        self, factory: Callable[[], asyncio.Protocol], pacing: Pacing, *, is_admitted: bool = False
+    ) -> None:
         self._upper_protocol = factory()
         self._pacing = pacing
         self._socket: asyncio.Transport = LOST_SOCKET
         self._buffered = b""
         self._has_eof = False  # behind `_buffered`
-        self._awaits_first_bytes = True  # nothing has come yet
+        self._awaits_first_bytes = not is_admitted  # nothing has come yet
         self._waiting_since_s = 0.0  # while it waits to be admitted
         self.accepted: socket.socket | None = None
         self.accepted_from = ("", 0)
@@ -93,7 +95,12 @@ class PacedInput(asyncio.Protocol):
     @property
     def has_unread(self) -> bool:
         """Whether the client has sent something that the node has not got round to."""
-        return bool(self._buffered or self._has_eof) or self._has_bytes_in_kernel
+        return self.has_kept or self._has_bytes_in_kernel
+
+    @property
+    def has_kept(self) -> bool:
+        """Whether it has read something that it has not passed on."""
+        return bool(self._buffered or self._has_eof)
 
     @property
     def _has_bytes_in_kernel(self) -> bool:

@@ -83,6 +83,15 @@ class ClientPorts:
             self._listener.close_port(self._listening_sockets.pop(port, []), self._sessions.pop(port))
             logger.info("node %s closes its port %s", config.name, port.setting)
 
+    def setting_of(self, new_session: SessionFactory) -> str | None:
+        return next((port.setting for port, each in self._sessions.items() if each is new_session), None)
+
+    def sessions_of(self, setting: str) -> SessionFactory | None:
+        """None: that port takes no clients now."""
+        return next(
+            (self._sessions[port] for port in self._listening_sockets if port.setting == setting), None
+        )
+
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()
         self._listening_sockets.clear()

@@ -25,9 +25,11 @@ from node.limits import ASSEMBLY_MEMORY_DIVISOR, SUBMITTED_BYTES_MAX
 from node.runtime.local_roster import LocalRoster
 from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
+from node.session.control_loop import Service
 from node.storage.log_store import LmdbStore
 from node.system.cooperative import yield_to_loop
 from node.system.processor import processor_ms
+lazy from node.session.clients.handovers import Handovers
 
 
 async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheckpoint]:
@@ -42,6 +44,11 @@ async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheck
             while not budget.run(group, steps, TURN_NS):
                 await yield_to_loop()
     return by_group
+
+
+def _services_of(config: Config, core: NodeCore) -> list[Service]:
+    services = services_of(config, core)
+    return [Handovers(core.frontend), *services] if config.processes > 1 else services
 
 
 def make_core(
@@ -86,7 +93,7 @@ def make_core(
         draw=rng.randint,
         draw_bytes=secrets.token_bytes,
         now_ms=now_ms,
-        services=partial(services_of, config),
+        services=partial(_services_of, config),
         disk=DiskGauges(
             store.log_bytes,
             partial(_bytes_until_disk_alarm, config, store),

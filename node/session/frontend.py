@@ -43,6 +43,7 @@ from node.session.access.revocation import Revocation
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.client import ClientSession, SessionFactory
 from node.session.clients.connection import ClientConnection
+from node.session.clients.opening import Original
 from node.session.clients.shared_port import SharedPort, UndecidedClient
 from node.session.clients.withheld_output import WithheldOutput
 from node.session.context import SessionContext, SessionOptions
@@ -81,6 +82,7 @@ class Frontend:
     """The entry point of the shell (sockets, time) and of the node core (effects) into the sessions.
 
     Attributes:
+        begin_opening: gets each new client of the network, on a node of several processes (clients/handovers.py).
         effect_handlers: by the type of an effect that is rare, or that only one protocol knows.
         left_over: the deliveries and the closes that wait for the next turn. If there are any, call `take_output` soon.
         services: those of the protocols. The active ones take their step before the output is taken.
@@ -100,6 +102,7 @@ class Frontend:
         "_undecided_clients",
         "_unleased_groups",
         "_withheld_output",
+        "begin_opening",
         "effect_handlers",
         "is_cut_off",
         "is_draining",
@@ -136,6 +139,7 @@ class Frontend:
             self._context.closes.waiting,
         )
         self.services: tuple[Service, ...] = ()
+        self.begin_opening: Callable[[ClientSession], None] | None = None
         self.is_cut_off = self._is_retired = False
         self._on_alarm: Callable[..., None] | None = None
         self._unleased_groups: Collection[int] = ()
@@ -168,6 +172,8 @@ class Frontend:
         session.local, session.kind = local, kind
         if isinstance(new_session, SharedPort):
             self._undecided_clients[conn] = UndecidedClient(new_session, certified_user)
+        if self.begin_opening is not None and kind is NETWORK:
+            self.begin_opening(session)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
             self._context.outputs.append(RequestRefused(conn, refusal))
         is_away = (self.is_cut_off or self.is_draining) and not session.is_internal
@@ -204,6 +210,8 @@ class Frontend:
         if session is None:
             return
         try:
+            if session.opening is not None:
+                session.opening.note_input(data)
             if session.is_ending:
                 self._fail_pending_close(session)
             if session is self._context.expansions.stepping and not data:
@@ -242,6 +250,8 @@ class Frontend:
                 local=session.local,
                 kind=session.kind,
             )
+        elif isinstance(session.opening, Original):
+            session.opening.forget_input()
         self.receive(conn, client.received)
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
@@ -438,6 +448,9 @@ class Frontend:
         for session in revoked:
             self._context.faults.guard(session, session.core.data_to_send)
         self._fail_now(revoked, GROUP_RESET_TEXT)
+
+    def session(self, conn: int) -> ClientSession | None:
+        return self._sessions.get(conn)
 
     def sessions(self) -> list[ClientSession]:
         return list(self._sessions.values())
@@ -695,6 +708,8 @@ class Frontend:
                 continue
             if chunks:
                 outputs.append(_new(Write, (conn, chunks)))
+                if session.opening is not None:
+                    session.opening.note_output(chunks)
                 if not session.writable:
                     session.charge_unread_replies(chunks)
             is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)

@@ -89,6 +89,9 @@ class NodeInterface(Protocol):
 
     def leads(self, group: int) -> bool: ...
 
+    def sibling_with(self, group: int) -> int:
+        """The number of another process of this node that has a replica of a group of queues. 0: there is none."""
+
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:
         """The names of the nodes that have a group's leader, if that is known, and its voters."""
 
@@ -336,6 +339,21 @@ class CheckAccess(NamedTuple):
     questions: Mapping[AccessQuestion, bool]
 
 
+class Offer(NamedTuple):
+    """Offer a client to another process of this node, then call `Handovers.leave` or `stay`, also if it has gone."""
+
+    conn: int
+    process: int
+    session: object
+
+
+class CopyBuilt(NamedTuple):
+    """The outcome of `Handovers.copy`. In the end, call `arrive` or `drop`."""
+
+    conn: int
+    is_ready: bool
+
+
 class Fault(NamedTuple):
     """An internal error has ended its owner. Write `error` to the log, with its cause and its notes.
 
@@ -435,6 +453,8 @@ Output = (
     | StepBacklog
     | CheckLogin
     | CheckAccess
+    | Offer
+    | CopyBuilt
     | Fault
     | LoginRefused
     | RequestRefused

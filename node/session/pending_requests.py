@@ -9,7 +9,7 @@ client's requests, one after the other. `PendingRequests.run` starts any other, 
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Generator
-from typing import Any, Concatenate, Final, Protocol
+from typing import Any, ClassVar, Concatenate, Final, Protocol
 
 from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
@@ -116,6 +116,8 @@ class Task:
 
     __slots__ = ("owner", "requests", "script", "session", "user")
 
+    barriers_expire: ClassVar = False
+
     def __init__(
         self,
         requests: PendingRequests,
@@ -177,6 +179,11 @@ class Task:
 
     def request(self, group: int, *, has_deadline: bool = False) -> int:
         """Open a request to `group`, and return its id. The script must submit the command next."""
+        if self.session is not None:
+            self.session.note_effect(self)
+        return self._open_request(group, has_deadline=has_deadline)
+
+    def _open_request(self, group: int, *, has_deadline: bool) -> int:
         return self.requests.issue(self, group, has_deadline=has_deadline)
 
     def ask[**Fields](
@@ -193,7 +200,7 @@ class Task:
 
     def barrier(self) -> Script:
         """A read barrier: wait until the local metadata has all that was committed before now."""
-        self.requests.node.barrier(self.request(METADATA_GROUP))
+        self.requests.node.barrier(self._open_request(METADATA_GROUP, has_deadline=self.barriers_expire))
         yield
 
     def wait(self, signal: Signal, wait_ms_max: int = NEVER_MS, *, has_deadline: bool = False) -> Script:

@@ -31,9 +31,9 @@ class Link(asyncio.Transport):
         self._is_node_reading = self._is_client_reading = True
         self._is_behind = self._is_lost = False
         self._behind_bytes = 0
-        world.after(0, lambda: self._accept(new_socket()))
+        world.after(0, lambda: self.accept(new_socket()))
 
-    def _accept(self, socket: asyncio.Protocol) -> None:
+    def accept(self, socket: asyncio.Protocol) -> None:
         self._socket = socket
         socket.connection_made(self)
 

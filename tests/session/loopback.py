@@ -124,6 +124,9 @@ class Loopback:
         """All groups, or none."""
         return self.is_leader
 
+    def sibling_with(self, group: int) -> int:
+        return 0
+
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:
         return self.node_name, [self.node_name]
 

@@ -280,7 +280,12 @@ class WebSocketTransport(Layer):
             (self._frame_protocol.send_continuation if start else send)(data[start:end], end >= len(data))
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """As of any transport, and `is_remote` and `is_relayed`: see `upgrade.Answer`."""
+        """As of any transport, and `is_remote` and `is_relayed`: see `upgrade.Answer`.
+
+        With `has_messages`, each chunk of the output must be a message of its own.
+        """
+        if name == "has_messages":
+            return self._endpoint.allows_text_frames
         if name == "is_relayed":
             return self._is_relayed
         return self._is_remote if name == "is_remote" else self._socket.get_extra_info(name, default)

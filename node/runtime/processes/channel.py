@@ -25,12 +25,15 @@ class Orders:
     config: of the node, as the supervisor has read it. Files may have changed by the time a process restarts.
     process: counted from 1.
     channel, lock: the inherited descriptors of its socket, and of the lock on the node's directory.
+    inbox, inboxes: those from which it takes the offers of clients, and into which it puts them, by process.
     """
 
     config: Config
     process: int
     channel: int
     lock: int
+    inbox: int
+    inboxes: dict[int, int]
 
     def write(self) -> int:
         """Returns the descriptor of a file in memory, which only a process that inherits it can open."""

@@ -35,6 +35,7 @@ class Child:
     """Args:
     last_report_s: when it last reported; None while it starts.
     start_due_s: it does not start earlier.
+    inbox: the ends for taking and for putting; see node/net/handover.py. They outlast a restart of the process.
     """
 
     config: Config
@@ -44,6 +45,7 @@ class Child:
     report: Report = field(default_factory=Report)
     last_report_s: float | None = None
     start_due_s: float = 0.0
+    inbox: tuple[socket.socket, socket.socket] = field(default_factory=make_channel)
     _child_end_socket: socket.socket | None = (
         None  # stays open, or `channel` would be readable while the process exits
     )
@@ -55,17 +57,18 @@ class Child:
     def name(self) -> str:
         return member_name(self.config.name, self.number)
 
-    def start(self, lock: int, now_s: float) -> None:
+    def start(self, lock: int, inboxes: dict[int, int], now_s: float) -> None:
         """Run the command of this process again, with orders. Raises OSError."""
         self.channel, self._child_end_socket = make_channel()
         channel = self._child_end_socket.fileno()
-        orders = Orders(self.config, self.number, channel, lock).write()
+        inbox = self.inbox[0].fileno()
+        orders = Orders(self.config, self.number, channel, lock, inbox, inboxes).write()
         try:
             self.process = subprocess.Popen(  # noqa: S603 - the very same command
                 [sys.executable, *sys.orig_argv[1:]],
                 stdin=subprocess.DEVNULL,
                 env=os.environ | {ORDERS_FD_VARIABLE: str(orders)},
-                pass_fds=(orders, channel, lock),
+                pass_fds=(orders, channel, lock, inbox, *inboxes.values()),
                 # Safe between fork and exec: it needs no lock that the only other thread, the log's, can hold.
                 preexec_fn=partial(die_with_parent, os.getpid(), signal.SIGKILL),  # noqa: PLW1509
             )

@@ -37,6 +37,13 @@ def _known_hosts(config: Config) -> list[str]:
     return route_hint_hosts(stored.roster, hosts) + seeds
 
 
+def _inherit(descriptor: int) -> socket.socket:
+    """A copy, because the inherited descriptor must stay open for a restart by exec."""
+    inherited = socket.socket(fileno=os.dup(descriptor))
+    inherited.setblocking(False)
+    return inherited
+
+
 class Siblings:
     """Attributes: pid: the node's, which is the supervisor's if there is one."""
 
@@ -48,8 +55,9 @@ class Siblings:
         self.node_directory = orders.config.data if orders is not None else None
         self._own_report = Report()
         self._sibling_reports: Reports = {}
-        # A copy, because the inherited descriptor must stay open for a restart by exec.
-        self._channel = socket.socket(fileno=os.dup(orders.channel)) if orders is not None else None
+        self._channel = _inherit(orders.channel) if orders is not None else None
+        self.inbox = _inherit(orders.inbox) if orders is not None else None
+        self._inboxes = {number: _inherit(each) for number, each in orders.inboxes.items()} if orders else {}
 
     @property
     def is_first(self) -> bool:
@@ -58,7 +66,6 @@ class Siblings:
     def start(self) -> None:
         """Begin to exchange reports. They also show the supervisor that the event loop runs."""
         if self._channel is not None:
-            self._channel.setblocking(False)
             asyncio.get_running_loop().add_reader(self._channel, self._receive, self._channel)
             self._report_periodically()
 
@@ -86,6 +93,11 @@ class Siblings:
     @property
     def is_any_ready(self) -> bool:
         return any(each.unready_reason is None for each in self._sibling_reports.values())
+
+    def inbox_of(self, process: int) -> socket.socket | None:
+        """None: that process is not ready for clients."""
+        is_ready = self._sibling_reports.get(process, Report()).unready_reason is None
+        return self._inboxes.get(process) if is_ready else None
 
     def clients(self) -> tuple[int, int]:
         """The connections and the channels of the others. Only the first process speaks for the node."""

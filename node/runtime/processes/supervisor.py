@@ -154,8 +154,9 @@ class Supervisor:
         return False
 
     def _start(self, child: Child) -> None:
+        inboxes = {number: each.inbox[1].fileno() for number, each in self._children.items()}
         try:
-            child.start(self._directory_lock_fd, self._now_s)
+            child.start(self._directory_lock_fd, inboxes, self._now_s)
         except OSError as error:
             raise StartupError(f"cannot start process {child.name}: {describe(error)}") from error
 

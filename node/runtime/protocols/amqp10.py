@@ -4,6 +4,7 @@ import sys
 from functools import partial
 from typing import Final
 
+from cluster.roster import node_name_of
 from node import __version__
 from node.config.settings import Config
 from node.runtime.protocols.amqp091 import AMQP
@@ -45,6 +46,6 @@ def amqp10_session_factory(config: Config, node_name: str) -> SessionFactory:
 AMQP10: Final = ClientProtocol(
     "AMQP 1.0",
     (),
-    lambda config, core, _port: amqp10_session_factory(config, core.node_name),
+    lambda config, core, _port: amqp10_session_factory(config, node_name_of(core.node_name)),
     shares=SharedPorts(AMQP.ports, headers=tuple(b"AMQP%c\x01\x00\x00" % layer for layer in (0, 2, 3))),
 )

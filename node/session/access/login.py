@@ -16,6 +16,7 @@ from node.errors import AccessRefused, AmqpError, ResourceError
 from node.session.access import connection_limits, revocation
 from node.session.access.access_control import vhost_error
 from node.session.access.remote_checks import decided
+from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity, is_token
 from node.session.clients import client_events
 from node.session.clients.client import ClientSession
@@ -83,7 +84,7 @@ def enter(session: ClientSession, vhost: str) -> None:
     context = session.context
     session.vhost = vhost
     session.traffic = context.counters.protocol_traffic(session.protocol_label, vhost)
-    context.counters.churn.connection_created += 1
+    session.churn.connection_created += 1
     client_events.connection_created(session)
     context.throttles.apply_limits(session)
     session.watch_token()
@@ -145,6 +146,15 @@ def _ask_authenticator(
     script: Task, session: ClientSession, credentials: Login
 ) -> Generator[None, Any, Identity | str]:
     """Ask the shell, while the metadata is current. Returns who the client is, or why it is refused."""
+    answer = yield from session.once(script, "login", _check_login(script, session, credentials))
+    if isinstance(answer, Identity) and isinstance(answer.grant, RemoteGrant):
+        session.note_effect(None)  # only this process can ask its server
+    return answer
+
+
+def _check_login(
+    script: Task, session: ClientSession, credentials: Login
+) -> Generator[None, Any, Identity | str]:
     mechanism, user, password, vhost = credentials
     address = session.peer.rpartition(":")[0]
     session.context.outputs.append(

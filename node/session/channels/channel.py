@@ -62,7 +62,7 @@ from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import FanoutPaused, publish
 from node.session.publishing.publisher import fanout_window_of
-from node.session.publishing.uncached import prefetch_permissions
+from node.session.publishing.uncached import first_group_of, prefetch_permissions
 from node.session.topology import direct_reply
 from node.session.topology.lookup import auto_delete_record, finish_auto_delete
 
@@ -500,8 +500,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if kind is Publish:
                 # mypy cannot see that `kind` decides the type. isinstance would be slower here.
                 runs, first_seq = event.runs, event.first_seq  # type: ignore[union-attr]
+                done, is_paused = 0, False
                 try:
-                    done, is_paused = publish(self, runs, first_seq, self.numbering, self.outcomes), False
+                    if self.session.opening is None:
+                        done = publish(self, runs, first_seq, self.numbering, self.outcomes)
                 except FanoutPaused as pause:
                     done, is_paused = pause.done, True
                 if done < len(runs):
@@ -530,7 +532,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
         Where a server decides the permissions, its answers come first. A fanout that `is_paused` needs only room.
         """
-        session, is_current = self.session, False
+        session, is_current, has_met = self.session, False, False
         while done < len(runs):
             if first_seq:
                 first_seq += sum([count for _, count, _ in runs[:done]])
@@ -538,6 +540,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self._deferred_bytes = charged_bytes(runs)
             if is_paused:
                 yield from fanout_window_of(self).wait(self, session)
+            elif session.opening is not None and not has_met:
+                has_met = True
+                yield from session.opening.meet(self, first_group_of(self, runs[0]))
             elif session.grant is None or is_decided(
                 session, partial(prefetch_permissions, session, runs[:1])
             ):

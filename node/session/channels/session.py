@@ -157,14 +157,14 @@ class SessionWithChannels[Channel: ClientChannel, EventT](ClientSession):
     def count_channel(self, channel_id: int, number: int) -> None:
         """For limits, stats and events. A protocol may count something else than its `ClientChannel`s."""
         self.context.count_channel(self.user, 1)
-        self.context.counters.churn.channel_created += 1
+        self.churn.channel_created += 1
         events.channel_created(self, channel_id, number)
 
     def uncount_channel(self, channel_id: int, number: int) -> None:
         """Undo `admit_channel` and `count_channel`."""
         self.context.count_channel(self.user, -1)
         self.context.memory.release(self, charges.CHANNEL)
-        self.context.counters.churn.channel_closed += 1
+        self.churn.channel_closed += 1
         events.channel_closed(self, channel_id, number)
 
     def channel_closed(self, channel: ClientChannel) -> None:

@@ -18,12 +18,14 @@ from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS, ReadPermission
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.connection import ClientConnection
+from node.session.clients.opening import Opening, Step
 from node.session.clients.timers import Timer
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.interfaces import NO_SOCKET, LoginRefused, RequestRefused
-from node.session.pending_requests import Waiter
+from node.session.monitoring.counters import Churn
+from node.session.pending_requests import Task, Waiter
 
 Row = dict[str, Any]
 """The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
@@ -60,6 +62,7 @@ class ClientSession(ClientConnection):
         held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
         has_metadata_state: the client has declared an exclusive queue, or counts for a connection limit.
         placed_queues: how many queues it has had a shard chosen for.
+        opening: until it has used a queue, on a node of several processes.
         waiting_login: runs a script of login.py, which waits.
     """
 
@@ -77,6 +80,7 @@ class ClientSession(ClientConnection):
         "is_loopback",
         "local",
         "login_tags",
+        "opening",
         "placed_queues",
         "plans",
         "requests",
@@ -117,6 +121,7 @@ class ClientSession(ClientConnection):
         self.timer_due_ms = NEVER_MS
         self.has_hung_up = self.has_metadata_state = False
         self.waiting_login: Waiter | None = None
+        self.opening: Opening | None = None
         self.held_bytes = self.placed_queues = 0
         self._unread_reply_bytes = 0  # bytes of replies that were sent while its socket was full
         self._token_timer: Timer | None = None
@@ -202,8 +207,28 @@ class ClientSession(ClientConnection):
         """Call this after each event that can make the core's next deadline earlier."""
         self.context.timers.at(self.core.due_ms, self, self)
 
+    def note_effect(self, task: Task | None) -> None:
+        if self.opening is not None:
+            self.opening.note_effect(task)
+
+    def once[T](self, task: Task, name: str, script: Step[T]) -> Step[T]:
+        """A script that is not run again if the connection goes to another process; see `Opening.step`."""
+        return script if self.opening is None else self.opening.step(task, name, script)
+
+    @property
+    def is_shadow(self) -> bool:
+        """Whether another process stands for its client; see handovers.py."""
+        return self.opening is not None and self.opening.is_shadow
+
+    @property
+    def churn(self) -> Churn:
+        """Where its begin and its end are counted, and those of its channels."""
+        return Churn(0) if self.is_shadow else self.context.counters.churn
+
     def log(self, reason: str) -> None:
         """Tell the operator why the client is refused or closed. Not every protocol can tell the client."""
+        if self.is_shadow:
+            return
         line = RequestRefused(self.conn, reason) if self.vhost else LoginRefused(self.conn, self.user, reason)
         self.context.outputs.append(line)
 
@@ -357,8 +382,10 @@ class ClientSession(ClientConnection):
     def end(self) -> None:
         """End the session: ignore further events, and free its share of all budgets."""
         if not self.ended and self.vhost:
-            self.context.counters.churn.connection_closed += 1
+            self.churn.connection_closed += 1
         self.ended = True
+        if self.opening is not None and not (self.opening.is_waiting or self.opening.is_shadow):
+            self.opening = None  # otherwise both objects keep each other in memory for a while
         self.context.closes.work += 1
         self.context.router.evict_plans(self.conn)
         self.stalled.clear()

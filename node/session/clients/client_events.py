@@ -56,7 +56,9 @@ def connection_closed(session: ClientSession) -> None:
 
 
 def emits_events(session: ClientSession) -> bool:
-    return session.node.metadata.topology.has_event_bindings and not session.is_internal
+    return session.node.metadata.topology.has_event_bindings and not (
+        session.is_internal or session.is_shadow
+    )
 
 
 def publish(session: ClientSession, routing_key: str, headers: dict[str, Any]) -> None:

@@ -162,6 +162,9 @@ class ClientConnection(ABC):
         """Notify the client why it is blocked, or (None) that it is unblocked. False: it does not support that."""
         return False
 
+    def note_effect(self, task: Any) -> None:  # noqa: B027 - only a session with an opening cares
+        """One of its tasks is about to send a command to a group."""
+
     @abstractmethod
     def fail(self, error: AmqpError) -> None:
         """Close the connection with an error, and abandon all unfinished work."""

@@ -6,6 +6,7 @@ waits, all later events of the client wait behind it.
 
 from abc import abstractmethod
 from collections import deque
+from typing import ClassVar
 
 from node.errors import AmqpError
 from node.session.clients.client import ClientSession
@@ -19,6 +20,7 @@ class Sequencer[Event](Task):
     __slots__ = ("_request_id", "_waiting")
 
     session: ClientSession
+    barriers_expire: ClassVar = True
     has_deadlines = True
     """False: its requests wait for as long as the connection lasts."""
 
@@ -54,6 +56,10 @@ class Sequencer[Event](Task):
         return EVENT_BYTES
 
     def request(self, group: int, *, has_deadline: bool = True) -> int:
+        self.session.note_effect(self)
+        return self._open_request(group, has_deadline=has_deadline)
+
+    def _open_request(self, group: int, *, has_deadline: bool) -> int:
         """Batched acks for the group are submitted first, because the reply may depend on them."""
         self.session.context.consumers.submit_settlements(group)
         self._request_id = self.requests.issue(self, group, has_deadline=has_deadline and self.has_deadlines)

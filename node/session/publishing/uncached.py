@@ -186,6 +186,18 @@ def route(
     return parts, error
 
 
+def first_group_of(publisher: Publisher, run: PublishedRun) -> int:
+    """The group that has all queues of the first message of a run. 0: there are several, or none is known yet."""
+    args, _, packed = run
+    try:
+        parts, _ = route(publisher, (args, 1, packed[: codec.skip(packed, 0, 1)]), is_current=False)
+    except AmqpError as error:
+        error.drop_traceback()
+        return 0
+    groups = {group for part in parts for group in part.plan.groups}
+    return groups.pop() if len(groups) == 1 else 0
+
+
 def route_to_subscribers(
     publisher: Publisher, run: PublishedRun, *, is_current: bool, identity: tuple[int, int] | None = None
 ) -> tuple[list[RoutedPart], AmqpError | None]:

@@ -12,7 +12,7 @@ Every node keeps the whole topology in memory. So what is new is charged to the 
 """
 
 from collections.abc import Callable, Generator
-from functools import partial
+from functools import partial, wraps
 from typing import Any, Concatenate
 
 from cluster.types import METADATA_GROUP, transient_group_of
@@ -81,6 +81,21 @@ RemovalScript = Generator[None, Any, int | bytes | Rejection]
 """Returns the shard's reply; see `Removal.of`."""
 
 
+def _once[**Fields, T](
+    request: Callable[Concatenate[Sequencer[Any], Fields], Generator[None, Any, T]],
+) -> Callable[Concatenate[Sequencer[Any], Fields], Generator[None, Any, T]]:
+    """For the requests with which clients prepare their work; see `ClientSession.once`."""
+
+    @wraps(request)
+    def run(
+        script: Sequencer[Any], /, *args: Fields.args, **kwargs: Fields.kwargs
+    ) -> Generator[None, Any, T]:
+        return script.session.once(script, request.__name__, request(script, *args, **kwargs))
+
+    return run
+
+
+@_once
 def declare_exchange(
     script: Sequencer[Any],
     name: str,
@@ -119,6 +134,7 @@ def declare_exchange(
     yield from _change_metadata(script, command, session.vhost, name, kind, arguments=arguments, **flags)
 
 
+@_once
 def check_exchange(script: Sequencer[Any], name: str) -> Script:
     """Raise 404 unless the exchange exists. Another node may have declared it a moment ago."""
     session = script.session
@@ -140,6 +156,7 @@ def delete_exchange(
     yield from _change_metadata(script, command, session.vhost, name, if_unused=if_unused)
 
 
+@_once
 def declare_queue(
     script: Sequencer[Any],
     name: str,
@@ -205,6 +222,7 @@ def declare_queue(
             return declared.record.name, state
 
 
+@_once
 def inspect_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, QueueState]:
     """The state of a queue that must exist. An address for direct replies exists as long as its requester."""
     session = script.session
@@ -356,6 +374,7 @@ def _purge(change: AuditedChange, task: Task, record: QueueRecord, command: Comm
     return change.make(task, record.group, command, count)
 
 
+@_once
 def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding

@@ -23,7 +23,8 @@ OWNER_RECHECK_MS = 500
 
 def generate_name(session: ClientSession, prefix: str) -> str:
     """A unique name: `prefix` and 22 random URL-safe characters."""
-    return prefix + urlsafe_b64encode(session.node.random_bytes(NAME_RANDOM_BYTES)).decode("ascii")[:22]
+    name = prefix + urlsafe_b64encode(session.node.random_bytes(NAME_RANDOM_BYTES)).decode("ascii")[:22]
+    return name if session.opening is None else session.opening.value(prefix, name)
 
 
 def await_metadata(script: Task) -> Script:
@@ -93,6 +94,10 @@ def find_queue(
         result = session.node.metadata.topology.find_queue(session.vhost, name, owner)
         if isinstance(result, AmqpError):
             raise result
+    if (opening := session.opening) is not None:
+        yield from opening.meet(script, result.group)
+        if session.opening is not opening:  # it has waited, and the queue may have changed
+            return (yield from find_queue(script, name, is_deferred=is_deferred))
     record = yield from await_move(script, result)
     session.context.queue_creator.ensure(record, is_deferred=is_deferred)
     return record

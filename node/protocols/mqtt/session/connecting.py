@@ -54,6 +54,9 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     login_bytes = size_bytes + len(packet.user or "") + len(packet.password or b"")
     vhost = yield from log_in(session, packet, charges.LOGIN.plus(login_bytes))
     yield from _await_shards(session, vhost)
+    if session.opening is not None:  # a clean session has no queue in a shard
+        has_queue = packet.client_id and session.expiry_s
+        yield from session.opening.meet(session.script, session.home if has_queue else 0)
     check_vhost(session, vhost)
     if packet.client_id and not session.is_internal:
         yield from _check_client_id(session, vhost)

@@ -109,7 +109,7 @@ class RequestChannel(StreamChannel):
 def _script_of(channel: ClientChannel, request: requests.Query) -> streams.Answer:
     match request:
         case requests.Create():
-            return streams.create(channel, request)
+            return channel.session.once(channel, "create", streams.create(channel, request))
         case requests.Delete():
             return streams.delete(channel, request)
         case requests.StreamStats():
