@@ -1,7 +1,7 @@
-"""Each command and example of the manual is run by a test, or its page says that no test runs it.
+"""Each command and example of the manual is run by a test, or its page has a mark that no test runs it.
 
-To run a block, take it with `find_block` (manual.py). If it needs what a test cannot have, say so and why under the
-same heading: "No test runs these commands, because ...". "No test runs the commands on this page" holds for a page.
+To run a block, take it with `find_block` (manual.py). If it needs what a test cannot have, say so and why in a comment
+under the same heading: `<!-- No test runs these commands, because ... -->`. With "on this page", it holds for a page.
 """
 
 import re
@@ -13,7 +13,7 @@ import pytest
 from tests.docs.manual import Passage, all_blocks, all_passages, find_block, find_blocks, split_page
 from tests.docs.takers import find_takers, read_sources
 
-NOT_RUN = re.compile(r"[Nn]o test runs ((?:this|these|them|the commands|the examples)\b[^,.]*)")
+NOT_RUN = re.compile(r"^<!-- No test runs ([^,.]*).* -->$")
 NO_COMMANDS = ("text", "mermaid")
 """The languages of output, formats and diagrams."""
 GUIDES = ("python", "javascript", "java", "go")
@@ -46,7 +46,7 @@ def is_example(block: Passage) -> bool:
 
 
 def blocks_meant(passages: Sequence[Passage]) -> dict[str, set[str]]:
-    """The place of each sentence which says that examples are not run, and the places of those examples."""
+    """The place of each mark which says that examples are not run, and the places of those examples."""
     examples = [each for each in passages if each.language is not None and is_example(each)]
     return {
         prose.place: {
@@ -65,6 +65,11 @@ def test_each_example_is_run_or_says_that_it_is_not(run: set[str]) -> None:
     assert not left, "\n".join([__doc__, *left])
 
 
+def test_readers_see_no_mark() -> None:
+    said = [each for each in all_passages() if "no test runs" in each.lower()]
+    assert [each.place for each in said if not NOT_RUN.search(each)] == []
+
+
 def test_no_page_says_so_without_such_an_example(run: set[str]) -> None:
     assert [place for place, meant in blocks_meant(all_passages()).items() if meant <= run] == []
 
@@ -72,9 +77,9 @@ def test_no_page_says_so_without_such_an_example(run: set[str]) -> None:
 @pytest.mark.parametrize(
     ("subject", "lines"), [("these commands", {3}), ("the commands on this page", {3, 10})]
 )
-def test_sentence_holds_for_its_section_or_its_page(subject: str, lines: set[int]) -> None:
+def test_mark_holds_for_its_section_or_its_page(subject: str, lines: set[int]) -> None:
     blocks = "```sh\n# no heading\n```\n```text\nok\n```\n## B\n```text\n$ ls\n```"
-    text = f"# A\nNo test runs {subject}.\n{blocks}"
+    text = f"# A\n<!-- No test runs {subject}. -->\n{blocks}"
     assert blocks_meant(list(split_page("a.md", text))) == {"a.md:2": {f"a.md:{line}" for line in lines}}
 
 
