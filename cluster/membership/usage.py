@@ -38,7 +38,7 @@ class Usage:
         free: by member: the bytes that it can store before its disk alarm.
         evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
         recently_low_members: the members that are low on disk, or were lately. They get no replica that could wait.
-        moved_ms: by shard: when a queue has last moved to or from it. Its load is smoothed only from then on.
+        changed_ms: by shard: when it last became busy, or a queue came or went. Its load is smoothed only since then.
         disks: by member. This and the next two are reported only if there are more nodes than replicas.
         live: like `stored`, without the bytes that are about to be freed.
         obstacles: by shard: why its leader moves no queue for the sake of the disks.
@@ -51,7 +51,7 @@ class Usage:
     free: dict[int, int] = field(default_factory=dict)
     evacuating: frozenset[int] = frozenset()
     recently_low_members: frozenset[int] = frozenset()
-    moved_ms: dict[int, int] = field(default_factory=dict)
+    changed_ms: dict[int, int] = field(default_factory=dict)
     disks: dict[int, Disk] = field(default_factory=dict)
     live: dict[int, int] = field(default_factory=dict)
     obstacles: dict[int, int] = field(default_factory=dict)

@@ -47,7 +47,7 @@ class Behaviour(IntEnum):
     wait for their target. A poison message lets others pass. Timers that wait for a client stand still in an outage.
     Sessions have no default cap and can be evicted, and a will replaces no newer retained message. The metadata notes
     the routes that their authors could not have made into a topic exchange. The reply to a single message names every
-    queue that has rejected it.
+    queue that has rejected it. Several shards can give queues away for their load at once.
     """
 
 

@@ -113,6 +113,6 @@ class UsageReports(ControlLoop):
         for shard, work in enqueued.items():
             if groups[shard].leads and shard in previous:
                 work += ENTRY_WEIGHT * max(self._applied_at_last_report[shard] - previous[shard], 0)
-                unchanged_ms = now_ms - passed_ms - self._usage.moved_ms.get(shard, -SMOOTHING_MS)
+                unchanged_ms = now_ms - passed_ms - self._usage.changed_ms.get(shard, -SMOOTHING_MS)
                 past_ms = min(max(unchanged_ms, 1), SMOOTHING_MS)
                 load[shard] = (load.get(shard, 0) * past_ms + work * 1000) // (past_ms + passed_ms)

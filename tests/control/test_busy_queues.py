@@ -9,7 +9,7 @@ import pytest
 from cluster.membership.swaps import swap
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
-from node.control.queue_moves.busy_queues import SETTLING_MS, BusyQueue, QueueBalancer
+from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.traffic import BUSY_WINDOWS_MIN, Traffic
 from node.control.queue_placement import PACKED_BYTES_MAX
 from tests.cluster.membership.plans import refined, usage_of
@@ -39,7 +39,7 @@ def measured(queues: list[BusyQueue], roster: Roster = NINE) -> Usage:
 def moves(queues: list[BusyQueue], source: int, usage: Usage, roster: Roster = NINE) -> dict[int, int]:
     leader = roster.placements[source].leader
     led = [each for each in queues if roster.placements[each.shard].leader == leader]
-    return QueueBalancer(roster, usage, led, 0).choose_moves(
+    return QueueBalancer(roster, usage, led).choose_moves(
         source, [each for each in led if each.shard == source]
     )
 
@@ -107,10 +107,18 @@ def test_evenly_spread_clients_get_their_queues() -> None:
 
 def test_queue_waits_until_the_load_of_its_next_leader_is_known() -> None:
     far = queue(0, shard_of(1), [5], [5])
-    for moved_ms, is_moved in ((1 - SETTLING_MS, False), (-SETTLING_MS, True)):
-        usage = replace(measured([far]), moved_ms={shard_of(5): moved_ms})
-        assert bool(moves([far], far.shard, usage)) is is_moved
-        assert QueueBalancer(NINE, usage, [far], 0).follows_clients(far), "no other move takes it meanwhile"
+    balancer = QueueBalancer(NINE, measured([far]), [far], [(shard_of(2), shard_of(5))])
+    assert not balancer.choose_moves(far.shard, [far])
+    assert balancer.follows_clients(far), "no other move takes it meanwhile"
+
+
+@pytest.mark.parametrize(("load", "is_moved"), [(LOAD // 10, True), (3 * LOAD, False)])
+def test_leader_that_gives_a_queue_away_takes_one_if_it_had_room_even_before(
+    load: int, is_moved: bool
+) -> None:
+    far, leaving = queue(0, shard_of(1), [5], [5]), queue(1, shard_of(5), [2], [2], load=load)
+    balancer = QueueBalancer(NINE, measured([far, leaving]), [far], [(leaving.shard, shard_of(2))])
+    assert balancer.choose_moves(far.shard, [far]) == ({0: leaving.shard} if is_moved else {})
 
 
 def test_queue_does_not_follow_again_after_a_swap_has_taken_its_shard_away() -> None:

@@ -54,6 +54,8 @@ class Moves(Part):
         self._crash_ratio = (
             0 if run.is_calm or run.mode == "liveness" else self._chance.choice((0, 0.02, 0.1))
         )
+        # The cutovers of moves for the load overlap with those of other shards.
+        self._automatic_reason = MoveReason.LOAD if run.seed % 8 >= 4 else MoveReason.DISK
         self._names: dict[int, str] = {}  # by uid
         self._foremost: dict[int, int] = {}  # by group: the highest index that a replica has applied
         self._holders: dict[int, set[int]] = {}  # by uid: the groups that have the queue at that index
@@ -106,7 +108,7 @@ class Moves(Part):
     def _plan(self, core: NodeCore, record: QueueRecord) -> None:
         target, reason = (
             self._target(core, record),
-            self._chance.choice((MoveReason.OPERATOR, MoveReason.DISK)),
+            self._chance.choice((MoveReason.OPERATOR, self._automatic_reason)),
         )
         self.run.world.note(f"n{core.node_id}", "plans to move", record.name, record.group, target)
         core.loops.moves.coordinator.begin(record.uid, source=record.group, target=target, reason=reason)
@@ -193,6 +195,8 @@ class Moves(Part):
                 self._observe_shard(sim, gid, group.machine)
             else:
                 self._observe_plans(sim, core)
+                if len({move.source for move in core.metadata.moves.active.values()}) > 1:
+                    self.run.changes["steps with cutovers of several shards"] += 1
                 for move in core.metadata.moves.active.values():
                     self._on_step_of_move(sim, move.phase.name.lower(), move)
 

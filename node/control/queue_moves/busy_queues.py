@@ -8,7 +8,7 @@ A swap (cluster/membership/swaps.py) may take a shard away from its clients. So 
 improve on the place to which the queue has moved last.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from cluster.membership.usage import Usage
@@ -41,9 +41,19 @@ class BusyQueue(NamedTuple):
 
 
 class QueueBalancer:
-    """Places the `busy` queues of one leader by the loads of all members, to which it adds its own choices at once."""
+    """Places the `busy` queues of one leader by the loads of all members, to which it adds its own choices at once.
 
-    def __init__(self, roster: Roster, usage: Usage, busy: Iterable[BusyQueue], now_ms: int) -> None:
+    Args:
+        unmeasured: the source and the target of each move that the loads may not show yet; see `SETTLING_MS`.
+    """
+
+    def __init__(
+        self,
+        roster: Roster,
+        usage: Usage,
+        busy: Iterable[BusyQueue],
+        unmeasured: Collection[tuple[int, int]] = (),
+    ) -> None:
         self._roster = roster
         self._usage = usage
         self._placements = places = {gid: place for gid, place in enumerate(roster.placements) if gid}
@@ -53,9 +63,9 @@ class QueueBalancer:
             self._add_load(place, usage.load.get(gid, 0))
         self._mean_leader_load = max(sum(self._leader_load.values()) / len(self._leader_load), MEAN_LOAD_MIN)
         self._busy_load = sum([queue.load for queue in busy])
-        self._settling_leaders = {
-            places[gid].leader for gid, ms in usage.moved_ms.items() if now_ms < ms + SETTLING_MS
-        }
+        self._settling_leaders = {places[gid].leader for move in unmeasured for gid in move if gid in places}
+        # Their loads may be higher than reported. Those of the other settling leaders can only be lower.
+        self._receiving_leaders = {places[gid].leader for _, gid in unmeasured if gid in places}
 
     def follows_clients(self, queue: BusyQueue) -> bool:
         """Whether a queue is about to go to its clients, or would return to them if it were moved away."""
@@ -70,7 +80,7 @@ class QueueBalancer:
         for queue in movable:
             targets = targets or self._targets(source)
             target = self._shard_nearer_clients(queue, targets) or self._offload_target(queue, targets)
-            if target and self._placements[target].leader not in self._settling_leaders:
+            if target and self._is_ready(self._placements[source], self._placements[target]):
                 chosen[queue.uid] = target
                 self._add_load(self._placements[source], -queue.load)
                 self._add_load(self._placements[target], queue.load)
@@ -78,6 +88,12 @@ class QueueBalancer:
                 if len(chosen) == MOVES_MAX:
                     break
         return chosen
+
+    def _is_ready(self, old: Placement, new: Placement) -> bool:
+        """Whether a queue can go to the chosen place now. Otherwise it waits until the load there is known."""
+        if new.leader in self._receiving_leaders:
+            return False
+        return new.leader not in self._settling_leaders or self._can_take_load(old, new)
 
     def _targets(self, source: int) -> list[int]:
         """The shards that are as safe as `source` and have room, the busiest first, whose rounds a queue shares."""

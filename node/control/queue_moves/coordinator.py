@@ -5,7 +5,8 @@ stopped. Either may be stale here, and a command may be applied long after it wa
 void later.
 
 The steps, each with the group whose log has it:
-1. Begin (metadata): the source's leader gives the move an id. Only one source has moves at a time.
+1. Begin (metadata): the source's leader gives the move an id. It waits for those of other sources, unless it is for
+   the load.
 2. Stop publishing (source): each member says that it defers all that would name the queue, and keeps back the commands
    of its holders, such as acks. It first finishes its commits and gets. It also waits for a sync point of the target,
    because the target ends the consumers of any node that has no epoch in it.
@@ -17,7 +18,7 @@ The steps, each with the group whose log has it:
 7. End (metadata): the target's leader ends the move, and the members release what they have deferred.
 8. Settle (metadata): every voter of the target has the import. Only now the source drops the sealed queue.
 
-Without a seal after `DRAIN_MS_MAX`, the source's leader aborts the move. Whichever of seal and abort is first in the
+If no member stops for `DRAIN_MS_MAX`, the source's leader aborts the move. Whichever of seal and abort is first in the
 source's log counts. So at most one shard has the queue, and a sealed queue always arrives. After an abort, the
 members submit to the source what they have kept back.
 
@@ -48,8 +49,10 @@ from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
 DRAIN_MS_MAX = 1000
-"""A move is aborted if a node still uses the queue after so long."""
-CLAIM_MS_MAX = REQUEST_TIMEOUT_MS - 2 * DRAIN_MS_MAX
+"""A move is aborted if a member still uses the queue, and no other has stopped for so long."""
+SLOW_DRAIN_MS_MAX = 3_000
+"""Saturated members stop one after the other, each behind its own publishes. They get so long in all."""
+CLAIM_MS_MAX = REQUEST_TIMEOUT_MS - SLOW_DRAIN_MS_MAX - DRAIN_MS_MAX
 """The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on
 before the requests that wait for it time out."""
 assert CLAIM_MS_MAX > SESSION_GRACE_MS, "a node that is silent within its grace keeps its consumers"
@@ -79,6 +82,7 @@ class MoveCoordinator:
         self._frontend = frontend
         self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
         self._phase_since_ms: dict[Move, int] = {}  # when its present phase was first seen, by `Clock.run_ms`
+        self._last_stops: dict[Move, tuple[int, int]] = {}  # how many members have stopped, and since when
         self._target_leaders: dict[Move, int] = {}  # of the target, since then
         self._import_log_indexes: dict[
             int, int
@@ -112,6 +116,7 @@ class MoveCoordinator:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
         self._phase_since_ms = {move: ms for move, ms in self._phase_since_ms.items() if move in active}
+        self._last_stops = {move: stops for move, stops in self._last_stops.items() if move in active}
         self._target_leaders = {
             move: leader for move, leader in self._target_leaders.items() if move in active
         }
@@ -157,7 +162,7 @@ class MoveCoordinator:
         elif move.phase is MovePhase.DRAINING and (
             state.move < move.id or state[:2] == (move.id, Stage.STOPPING)
         ):
-            if self._is_overdue(move, DRAIN_MS_MAX):
+            if self._is_drain_overdue(move, len(state.nodes) if state.move == move.id else 0):
                 self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
         elif state.move < move.id and is_unsettled:
             self._worker(uid).run(self._undo_if_lost, uid, move)
@@ -248,6 +253,12 @@ class MoveCoordinator:
             yield from self._ask(
                 task, group, lambda number: moving.drop_unclaimed(number, uid, move.id, dead[0])
             )
+
+    def _is_drain_overdue(self, move: Move, stopped: int) -> bool:
+        run_ms = self._directory.clock.run_ms
+        if move not in self._last_stops or stopped > self._last_stops[move][0]:
+            self._last_stops[move] = stopped, run_ms
+        return self._is_overdue(move, SLOW_DRAIN_MS_MAX) or run_ms >= self._last_stops[move][1] + DRAIN_MS_MAX
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
         run_ms = self._directory.clock.run_ms

@@ -21,7 +21,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.weights import weight_of
-from node.control.queue_moves import explanation
+from node.control.queue_moves import busy_queues, explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
 from node.control.queue_moves.disk_balance import is_as_safe, moves_to_emptier_nodes
 from node.control.queue_moves.disk_policy import DiskPolicy
@@ -39,7 +39,7 @@ from node.control.queue_placement import (
 MEMBERS_MIN = 4
 """With fewer, the shards are not evened out."""
 STEADY_PASSES = 10
-"""Passes for which all members must have been well. A queue must be as old."""
+"""Passes for which all members must have been well. A queue that is not busy must be as old."""
 SHORT_QUEUE_BYTES_MAX = 256 << 10
 BUSY_QUEUE_BYTES_MAX = 16 << 20
 """A queue that holds more does not move for the sake of the numbers, or for its clients and its load."""
@@ -49,7 +49,7 @@ EXAMINED_MAX = 500
 BUSY_EXAMINED_MAX = 16
 """Queues of a shard that one pass examines, and busy ones for which it compares all shards."""
 ABORT_COOLDOWN_MS = 10_000
-"""After an aborted move, which has paused publishers for a second, no short queue moves for so long."""
+"""After an aborted move, which has paused publishers for a second or more, no short queue moves for so long."""
 BACKOFF_MS_MIN = 2 * ABORT_COOLDOWN_MS
 BACKOFF_MS_MAX = 3_600_000
 """Until the same queue is tried again. It doubles with each move, whether that succeeds or not."""
@@ -99,6 +99,7 @@ class MovePolicy:
         self._steady_pass_revisions: deque[int] = deque(maxlen=STEADY_PASSES)
         self._meters: dict[int, TrafficMeter] = {}
         self._watched_plans: dict[int, MovePlan] = {}
+        self._done_ms: dict[MovePlan, int] = {}  # the moves of the last `SETTLING_MS`
         self._useless_since_ms: dict[MovePlan, int] = {}  # since when
         self._move_histories: dict[int, _MoveHistory] = {}  # by uid
         self._members = set(membership.roster.members)
@@ -187,28 +188,59 @@ class MovePolicy:
             led = {gid: machine for gid, machine in led.items() if self._packing_target(gid, counts)}
         self._meters = {gid: self._meters.get(gid) or TrafficMeter(each, now_ms) for gid, each in led.items()}
         for gid, machine in led.items():
-            self._meters[gid].update(machine, now_ms)
-        if self._metadata.moves.active or self._metadata.moves.plans or now_ms < self._paused_until_ms:
+            self._measure_traffic(gid, machine, now_ms)
+        moves, sources = self._metadata.moves, sorted(led, key=lambda gid: -counts[gid])
+        if now_ms < self._paused_until_ms or any(
+            plan.reason is not MoveReason.LOAD for plan in moves.plans.values()
+        ):
             return
-        sources = sorted(led, key=lambda gid: -counts[gid])
+        busy = {} if is_packing else {queue.uid: queue for gid in sources for queue in self._busy_queues(gid)}
+        balancer = self._make_balancer(busy.values()) if busy else None
+        has_begun = False
+        if balancer is not None:
+            for gid in sources:
+                has_begun |= self._begin(
+                    gid, balancer.choose_moves(gid, self._movable_busy_queues(gid, busy.values()))
+                )
+        if has_begun or moves.active or moves.plans:
+            return
         choices = (
             self._packing_moves(sources, counts)
             if is_packing
-            else self._spreading_moves(sources, counts, now_ms)
+            else self._spreading_moves(sources, counts, busy, balancer)
         )
-        for source, chosen in choices:
-            if chosen and (tolerated := self._filter_by_disk_balance(source, chosen)):
-                for uid, target in tolerated.items():
-                    self._mover.begin(uid, source=source, target=target)
-                return
-        if is_packing:  # what is left may never move, such as backlogs and the queues of persistent sessions
+        has_begun = any(self._begin(source, chosen) for source, chosen in choices)
+        # What is left may never move, such as backlogs and the queues of persistent sessions.
+        if is_packing and not has_begun:
             self._paused_until_ms = now_ms + ABORT_COOLDOWN_MS
+
+    def _measure_traffic(self, gid: int, machine: QueueMachine, now_ms: int) -> None:
+        """The smoothed load of a shard that has been idle would stay far too low until after its queues have moved."""
+        meter = self._meters[gid]
+        was_idle = not meter.has_traffic
+        meter.update(machine, now_ms)
+        if was_idle and meter.has_traffic:
+            self._membership.lifecycle.usage.changed_ms[gid] = now_ms
+
+    def _make_balancer(self, busy: Collection[BusyQueue]) -> QueueBalancer:
+        unmeasured = [(plan.source, plan.target) for plan in (*self._watched_plans.values(), *self._done_ms)]
+        return QueueBalancer(self._membership.roster, self._membership.lifecycle.usage, busy, unmeasured)
+
+    def _begin(self, source: int, chosen: dict[int, int]) -> bool:
+        """Plan the moves that the disks tolerate. Returns whether there are any."""
+        tolerated = self._filter_by_disk_balance(source, chosen) if chosen else {}
+        for uid, target in tolerated.items():
+            self._mover.begin(uid, source=source, target=target)
+        return bool(tolerated)
 
     def _note_outcomes(self, now_ms: int) -> None:
         topology, roster = self._metadata.topology, self._membership.roster
         if roster.members.keys() != self._members:
             self._members, self._move_histories = set(roster.members), {}
         self.watch()
+        self._done_ms = {
+            plan: ms for plan, ms in self._done_ms.items() if now_ms < ms + busy_queues.SETTLING_MS
+        }
         for uid, plan in self._watched_plans.items():
             self._disk_policy.note(plan, has_ended=uid not in self._metadata.moves.plans)
         for uid in [uid for uid in self._watched_plans if uid not in self._metadata.moves.plans]:
@@ -222,7 +254,8 @@ class MovePolicy:
                 self._paused_until_ms = now_ms + ABORT_COOLDOWN_MS
             elif move.target <= roster.shard_count:
                 past.aborts, past.place = 0, roster.placements[move.target]
-                self._membership.lifecycle.usage.moved_ms |= {move.source: now_ms, move.target: now_ms}
+                self._done_ms[move] = now_ms
+                self._membership.lifecycle.usage.changed_ms |= {move.source: now_ms, move.target: now_ms}
         for uid in [uid for uid in self._move_histories if topology.queue_by_uid(uid) is None]:
             del self._move_histories[uid]
 
@@ -296,15 +329,14 @@ class MovePolicy:
             )
 
     def _spreading_moves(
-        self, sources: list[int], counts: dict[int, int], now_ms: int
+        self,
+        sources: list[int],
+        counts: dict[int, int],
+        busy: Mapping[int, BusyQueue],
+        balancer: QueueBalancer | None,
     ) -> Iterator[tuple[int, dict[int, int]]]:
-        """Like `_packing_moves`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
-        roster, usage = self._membership.roster, self._membership.lifecycle.usage
-        busy = {queue.uid: queue for gid in sources for queue in self._busy_queues(gid)}
-        balancer = QueueBalancer(roster, usage, busy.values(), now_ms) if busy else None
-        if balancer is not None:
-            for gid in sources:
-                yield gid, balancer.choose_moves(gid, self._movable_busy_queues(gid, busy.values()))
+        """Like `_packing_moves`. No move for the sake of the numbers undoes that of a busy queue."""
+        roster = self._membership.roster
 
         def stays(uid: int) -> bool:
             has_moved = uid in self._move_histories and self._move_histories[uid].place is not None
@@ -343,7 +375,10 @@ class MovePolicy:
         if meter.passes < STEADY_PASSES:
             return iter(())
         examined = self._next_to_examine(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
-        return (uid for uid in examined if self._is_movable(machine, uid, SHORT_QUEUE_BYTES_MAX))
+        newest = self._steady_pass_revisions[0]
+        return (
+            uid for uid in examined if uid <= newest and self._is_movable(machine, uid, SHORT_QUEUE_BYTES_MAX)
+        )
 
     def _next_to_examine[T](self, queues: Collection[T], count_max: int) -> Iterator[T]:
         """Those whose turn it is in this pass."""
@@ -354,7 +389,7 @@ class MovePolicy:
         metadata, record = self._metadata, self._metadata.topology.queue_by_uid(uid)
         if (
             record is None
-            or uid > self._steady_pass_revisions[0]
+            or uid in metadata.moves.plans
             or not machine.has_queue(uid)
             or self._is_backing_off(uid)
         ):

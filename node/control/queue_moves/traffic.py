@@ -6,9 +6,9 @@ from cluster.roster import Placement
 from node.broker.effects import MessageCounts
 from node.broker.queues.machine import QueueMachine
 
-WINDOW_PASSES = 5
-BUSY_WINDOWS_MIN = 4
-"""A queue is busy if it was so in each of them. So its clients have stayed for 10 to 20 s."""
+WINDOW_PASSES = 2
+BUSY_WINDOWS_MIN = 3
+"""A queue is busy if it was so in each of them. So its clients have stayed for about 5 s."""
 BUSY_PER_S = 50
 PUBLISHER_WEIGHT = 2
 """A publisher's hop counts double, because each confirm waits for it."""
@@ -59,6 +59,11 @@ class TrafficMeter:
         self._busy_windows_by_uid: dict[int, list[Traffic]] = {}
         self._since_ms = now_ms
         machine.take_traffic()
+
+    @property
+    def has_traffic(self) -> bool:
+        """Whether some queue was busy in the last window."""
+        return bool(self._busy_windows_by_uid)
 
     def update(self, machine: QueueMachine, now_ms: int) -> None:
         """Call this in each pass."""

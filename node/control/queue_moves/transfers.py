@@ -39,6 +39,9 @@ CACHED_BYTES = 16 << 20
 SHORT_ROUND_BYTES = 256 << 10
 SHORT_ROUND_MS = 200
 """Clients wait for the last round. It begins after one that was within either limit."""
+BUSY_SHORT_ROUND_MS_MAX = 1_000
+"""On a saturated node, even an empty round exceeds `SHORT_ROUND_MS`. So up to this, a round is short too if it takes no
+longer than the beginning of the copy, which is one request to each of the two shards."""
 STALLED_ROUNDS_TOLERATED = 4
 """So many rounds may fail to shrink. What no limit of publishers holds back, such as retries, then needs more: the copy
 ignores its rate limit, and each further such round doubles `SHORT_ROUND_MS`."""
@@ -189,6 +192,7 @@ class Transfer:
         self.sender = CopySender(job, self._host.groups[plan.source], uid, plan, self._pace)
         self.activity = Activity.COPYING
         self._convergence = Convergence()
+        self._short_round_ms = SHORT_ROUND_MS
         self._is_caught_up = self._is_idle = False  # idle: it has stopped its rounds for a while
         self._late_members: list[str] = []  # the members that the last cutover has waited for
         self.low_memory_node = ""  # the node that it last waited for
@@ -226,7 +230,11 @@ class Transfer:
         while not job.requests.node.has_group(plan.target):
             yield from self._wait(Activity.AWAITS_NODES)
         self.activity = Activity.COPYING
+        began_ms = self._host.clock.now_ms
         imported = yield from self.sender.begin()
+        self._short_round_ms = max(
+            SHORT_ROUND_MS, min(self._host.clock.now_ms - began_ms, BUSY_SHORT_ROUND_MS_MAX)
+        )
         try:
             if not (yield from self._copy_until_sealed()):
                 yield from job.shield(self._give_up, self.abort_cause)
@@ -288,6 +296,7 @@ class Transfer:
         convergence.begin_round(self.sender.sent_bytes, began_ms)
         size_bytes = yield from self.sender.send_round()
         short_ms = SHORT_ROUND_MS << max(convergence.rounds_without_progress - STALLED_ROUNDS_TOLERATED, 0)
+        short_ms = max(short_ms, self._short_round_ms)
         self._is_caught_up = size_bytes <= SHORT_ROUND_BYTES or clock.now_ms - began_ms <= short_ms
         if self._is_caught_up:
             convergence.catch_up(clock.now_ms)
@@ -324,7 +333,7 @@ class Transfer:
     def _cutover_obstacle(self) -> Activity | None:
         """What would make a cutover fail now, or take long."""
         machine, detector, active = self._job.machine, self._host.health.detector, self._moves.active
-        if self._uid in active or any(move.source != self.plan.source for move in active.values()):
+        if self._uid in active or self._moves.awaits_other_source(self._uid, self.plan.source):
             return Activity.AWAITS_TURN
         if self._would_prolong_cutovers():
             return Activity.AWAITS_TURN

@@ -22,6 +22,7 @@ CURES: Final = (
     "Of two conditional changes through different nodes, only one succeeds.",
     "Warren records which routes and MQTT client ids of external users lack a permission, and checks them later.",
     "A permission, or a pattern for federation upstreams, can list many words, as in ^(.*a.*|.*b.*)$.",
+    "Busy queues of several shards move to their clients at once, not one shard after the other.",
     "After a restore from disk snapshots, streams do not use their offsets again.",
     "A node that copies a large shard needs memory for its state once, not three times.",
 )

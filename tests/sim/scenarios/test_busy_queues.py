@@ -5,9 +5,10 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.control.queue_moves import busy_queues, policy, traffic
+from node.session.topology.moving_queues import MovingQueues
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.moving import Stream
-from tests.sim.steps import client_of, placed, record_of, wait
+from tests.sim.steps import client_of, placed, record_of, until, wait
 
 
 @pytest.fixture(autouse=True)
@@ -57,7 +58,7 @@ def test_queues_follow_their_publishers_and_the_numbers_do_not_undo_that() -> No
 
 def test_leaders_that_decide_at_once_do_not_overload_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(busy_queues, "MEAN_LOAD_MIN", 1)
-    cluster, streams = with_streams((1, 4, 4), (2, 4, 4), (3, 4, 4))
+    cluster, streams = with_streams((1, 4, 1), (2, 4, 2), (3, 4, 3))
     policies = [core.loops.moves.policy for core in cluster.cores.values()]
     passes = [each.start_pass for each in policies]
     for each in policies:
@@ -67,6 +68,43 @@ def test_leaders_that_decide_at_once_do_not_overload_one_node(monkeypatch: pytes
         for start_pass in passes:
             start_pass()
     assert leaders(cluster, streams).count(4) == 1
+
+
+def test_shards_exchange_their_queues_at_the_same_time() -> None:
+    cluster, streams = with_streams((1, 2, 3), (2, 1, 4))
+    policies = [core.loops.moves.policy for core in cluster.cores.values()]
+    for each in policies:
+        each.is_enabled = False
+    wait(cluster, 500)
+    first, second = [record_of(cluster, each.queue) for each in streams]
+    for record, target in ((first, second.group), (second, first.group)):
+        cluster.cores[1].loops.moves.coordinator.begin(record.uid, source=record.group, target=target)
+    until(cluster, lambda: len(cluster.cores[1].metadata.moves.active) == 2)
+    wait(cluster, 1_000)
+    assert leaders(cluster, streams) == [2, 1] and outcomes(cluster) == (2, 0)
+    for stream in streams:
+        stream.check()
+
+
+@pytest.mark.parametrize(("gap_ms", "outcome"), [(600, (1, 0)), (900, (0, 1))])
+def test_cutover_waits_for_members_that_stop_one_after_the_other(
+    monkeypatch: pytest.MonkeyPatch, gap_ms: int, outcome: tuple[int, int]
+) -> None:
+    """As saturated members do. Together they have `SLOW_DRAIN_MS_MAX`."""
+    cluster, (stream,) = with_streams((1, 4, 4))
+    stop, late = MovingQueues._stop_publishing, [core.frontend.moves for core in cluster.cores.values()]
+    monkeypatch.setattr(
+        MovingQueues, "_stop_publishing", lambda node, *rest: node in late or stop(node, *rest)
+    )
+    until(cluster, lambda: cluster.cores[1].metadata.moves.active)
+    for core in cluster.cores.values():
+        core.loops.moves.policy.is_enabled = False
+    while late:
+        wait(cluster, gap_ms)
+        late.pop()
+    wait(cluster, 500)
+    assert outcomes(cluster) == outcome
+    stream.check()
 
 
 def test_busy_queues_of_one_shard_spread(monkeypatch: pytest.MonkeyPatch) -> None:

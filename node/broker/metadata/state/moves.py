@@ -80,6 +80,12 @@ class Moves(MetadataPart):
         plans, way = self.plans, self.plans[uid][1:3] if uid in self.plans else None
         return [each for each in self.planned_group_members(uid) if plans[each][1:3] == way]
 
+    def awaits_other_source(self, uid: int, source: int) -> bool:
+        """Whether the cutover of a queue cannot begin, because another shard has one."""
+        if uid in self.plans and self._is_parallel(self.plans[uid].reason):
+            return False
+        return any(move.source != source for move in self.active.values())
+
     def planned_group_members(self, uid: int) -> list[int]:
         """Those of a queue and its colocation group that have a plan."""
         key = self._colocation.key_of(uid)
@@ -121,10 +127,8 @@ class Moves(MetadataPart):
             if reason == MoveReason.OPERATOR:  # the balancer may no longer cancel it
                 self._put_plan(uid, plan._replace(reason=MoveReason.OPERATOR))
             return plan.target == target
-        if reason in (MoveReason.LOAD, MoveReason.DISK) and any(
-            each.reason == reason and each.source != source for each in self.plans.values()
-        ):
-            return False  # each leader has chosen its targets without knowing of the other
+        if self._is_preempted(source, target, reason):
+            return False
         last = self.last(uid)
         if last.target != target if last.phase is MovePhase.DRAINING else len(self.plans) >= MOVE_PLANS_MAX:
             return False
@@ -137,6 +141,19 @@ class Moves(MetadataPart):
         )
         self._plan_colocated_moves(meta, uid, target, self.plans[uid])
         return True
+
+    def _is_preempted(self, source: int, target: int, reason: int) -> bool:
+        """Whether the balancer of another source was first. Each has chosen without knowing of the other."""
+        if reason not in (MoveReason.LOAD, MoveReason.DISK):
+            return False
+        rivals = [each for each in self.plans.values() if each.reason == reason and each.source != source]
+        if self._is_parallel(reason):
+            return any(each.target == target for each in rivals)
+        return bool(rivals)
+
+    def _is_parallel(self, reason: int) -> bool:
+        """The queues that move for their load are small, so the imports of several sources hold up none for long."""
+        return reason == MoveReason.LOAD and self._context.version >= Behaviour.RELEASE_1_3
 
     def _plan_colocated_moves(
         self, meta: ApplyContext, uid: int, target: int, cause: MovePlan | None
@@ -186,10 +203,7 @@ class Moves(MetadataPart):
         if self._plan_colocated_moves(meta, uid, target, self.plans.get(uid)):
             return False  # they have joined the group since, and must be copied first
         uids = self.companions(uid) or [uid]
-        # One source at a time: each has chosen its target without knowing of the others.
-        is_free = self.active.keys().isdisjoint(uids) and all(
-            move.source == source for move in self.active.values()
-        )
+        is_free = self.active.keys().isdisjoint(uids) and not self.awaits_other_source(uid, source)
         if (
             not (is_free and self.unsettled.keys().isdisjoint(uids))
             or record.group != source
