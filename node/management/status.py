@@ -18,6 +18,7 @@ from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
 from node.config.settings import Config
 from node.management.alarms.context import AlarmContext, ConditionStartTimes
+from node.management.alarms.peers import collect_sibling_warnings
 from node.management.alarms.replicas import describe_divergence
 from node.management.alarms.table import LocalAlarm, poll_alarms
 from node.management.interfaces import (
@@ -178,6 +179,7 @@ class CoreStatus:
 
     async def full_status(self) -> NodeStatus:
         relayed = self._cluster.groups.keys() - self._cluster.replicas.keys()
+        warnings = asyncio.create_task(collect_sibling_warnings(self._stats.queries))
         memory, of_siblings, sizes, scrubs, _, _ = await asyncio.gather(
             self._memory_holders.rows(),
             self._stats.queries.ask_siblings(MemoryUse()),
@@ -186,15 +188,19 @@ class CoreStatus:
             self.update_copied(),
             share_instants(self._stats),
         )
+        sibling_warnings = await warnings
         status, log_bytes = self.status(), dict(chain.from_iterable(sizes.values()))
         shards = [
             replace(each, log_bytes=log_bytes.get(each.group, each.log_bytes)) for each in status.shards
         ]
+        for alarm in status.alarms:
+            sibling_warnings.pop(alarm.name, None)
         scrub = fold_scrubs(
             [self._scrub_status(), *[read_row(ScrubStatus, rows[0]) for rows in scrubs.values() if rows]]
         )
         return replace(
             status,
+            alarms=[*status.alarms, *sibling_warnings.values()],
             shards=shards,
             scrub=scrub.row(status.node),
             memory=[*memory, *chain.from_iterable(of_siblings.values())],

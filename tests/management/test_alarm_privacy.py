@@ -131,6 +131,21 @@ def test_status_has_the_alarms_of_peers_filtered(api: ApiDriver) -> None:
         assert "subjects" not in answer
 
 
+def test_status_has_the_warnings_of_the_nodes_other_processes_filtered(api: ApiDriver) -> None:
+    async def send(_node: int, query: bytes) -> list[bytes]:
+        parts = [part async for part in api.node.queries.answer_peer(query)]
+        return [part.replace(b'"name": "disk"', b'"name": "link_stalled"', 1) for part in parts]
+
+    asked = ApiDriver("n1+2", send=send)
+    asked.use_real_status()
+    asked.add_user("admin", "administrator")
+    asked.add_user("outside", "monitoring", vhost="/")
+    for user in ("admin", "outside"):
+        (alarm,) = asked("GET", "status", user=user).json["alarms"]
+        assert alarm["name"] == "link_stalled"
+        assert ("secret" in alarm["text"]) == (user != "outside")
+
+
 def test_node_row_has_whole_texts_and_no_subjects_unless_they_are_asked_for(api: ApiDriver) -> None:
     (row,) = asyncio.run(api.node.queries.ask_all(NodeInfo())).rows
     assert {tuple(alarm) for alarm in row["alarms"]} == {("name", "text", "since_ms", "down")}
