@@ -66,7 +66,7 @@ def _publish(options: argparse.Namespace) -> int:
         print(f"bench: not published, because {reason}. --publish measures only those.", file=sys.stderr)
         return 1
     page.publish(published)
-    _log(f"wrote {page.PAGE}, {page.SIZING} and the README")
+    _log(f"wrote {page.PAGE}, {page.SIZING}, {page.PROCESSES} and the README")
     return 0 if all(completed) else 1
 
 

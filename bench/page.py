@@ -24,6 +24,7 @@ from bench.tables import markdown
 DOCS = ROOT / "docs"
 PAGE = "performance.md"
 SIZING = "operations/sizing.md"
+PROCESSES = "operations/processes.md"
 CHART = "performance/headlines.svg"
 README = "../README.md"
 BEGIN = "<!-- bench: {} -->"
@@ -57,6 +58,7 @@ def write_pages(published: Published, docs: Path) -> None:
     tables |= {name: _listing(published, table) for name, table in LISTINGS.items()}
     _fill(docs / SIZING, {"sizes": f"{tables.pop('sizes')}\n\n{_connections(published)}"})
     _fill(docs / PAGE, {"summary": _summary(published), "run": _run(published), **tables})
+    _fill(docs / PROCESSES, {"processes": tables["processes"]})
     _fill(docs / README, {"headline": _headline(published)})
     (docs / CHART).write_text(_chart(published))
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from bench import node_down, standby
+from bench import node_down, processes, standby
 from bench.clusters import WARREN
 from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
 from bench.workload import Plan
@@ -24,6 +24,7 @@ PLANS = {
     "node-down": Plan(3, 3.0, 0.5),
     "fairness": Plan(3, 3.0, 0.5),
     "nodes": Plan(3, 5.0, 1.0),
+    "processes": Plan(3, 3.0, 1.0),
     "standby": Plan(3, 6.0, 0.5),
     "sizing": Plan(1, 0.0, 0.0),
 }
@@ -38,6 +39,7 @@ MINUTES = {
     "node-down": 1.1,
     "fairness": 0.8,
     "nodes": 2.2,
+    "processes": 7,
     "standby": 1.7,
 }
 """About how long each plan takes on two idle cores."""
@@ -50,6 +52,7 @@ SUBJECTS = {
     "node-down": ("one node down",),
     "fairness": ("fair queues",),
     "nodes": ("more nodes",),
+    "processes": ("several processes",),
     "standby": ("a standby",),
     "sizing": ("the tested sizes",),
 }
@@ -112,6 +115,10 @@ def _fleet(devices: int, rival: str) -> list[Row]:
         Row(f"{devices:,} devices {step}", "wide", f"devices{devices}", rival, topic, figure)
         for step, topic, figure in steps
     ]
+
+
+def _processes(title: str, workload: str, rival: str = processes.ONE) -> Row:
+    return Row(title, "processes", workload, rival, ours=processes.SEVERAL)
 
 
 RATE = "messages/s"
@@ -226,6 +233,24 @@ COMPARISONS = {
             Row("Clients on random nodes", "nodes", "random", "3 nodes", ours="9 nodes"),
         ),
         (f"9 nodes, {RATE}", f"3 nodes, {RATE}"),
+    ),
+    "processes": Comparison(
+        (
+            _processes("60 publishers that wait for each confirm: 1 node of 4", "sixty-1x4"),
+            _processes("The same: 3 nodes of 3", "sixty-3x3"),
+            _processes("18 queues with a publisher and a consumer each: 1 node of 4", "pairs-1x4"),
+            _processes("The same: 3 nodes of 3", "pairs-3x3"),
+            _processes("3 publishers to 30 queues: 1 node of 4", "thirty-1x4"),
+            _processes("The same: 3 nodes of 3", "thirty-3x3"),
+            _processes("500 MQTT devices with a subscriber each: 1 node of 4", "mqtt-1x4"),
+            _processes("240 publishers that wait: 1 node of 4", "fourfold-1x4", processes.ONE_WITH_ALL),
+            _processes("The same, but one process has only 60", "fourfold-1x4"),
+            _processes(
+                "240 publishers that wait, with TLS: 1 node of 4", "fourfold-tls-1x4", processes.ONE_WITH_ALL
+            ),
+            _processes("The same, but one process has only 60", "fourfold-tls-1x4"),
+        ),
+        (f"Several processes, {RATE}", f"One process, {RATE}"),
     ),
     "standby": Comparison((Row("1 queue at full speed", "standby", standby.RATE, standby.ALONE),), ()),
 }

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import bench.__main__ as command
-from bench import fairness, machine, node_down, page, protocols, report, scaling, standby, streams
+from bench import fairness, machine, node_down, page, processes, protocols, report, scaling, standby, streams
 from bench.clusters import WARREN
 from bench.comparison import Results, Series
 from bench.mqtt import loads
@@ -20,7 +20,7 @@ from bench.workload import Plan
 from bench.workloads import WORKLOADS
 
 MACHINE = {**machine.describe(), "is_dirty": False, "rabbitmq": "4.2.0", "mosquitto": "2.0.0"}
-PAGES = (page.PAGE, page.SIZING, page.README)
+PAGES = (page.PAGE, page.SIZING, page.PROCESSES, page.README)
 OURS = {WARREN, *(row.ours for table in tables.COMPARISONS.values() for row in table.rows)}
 
 
@@ -215,6 +215,7 @@ def test_each_part_has_the_workloads_that_the_tables_show() -> None:
         "node-down": node_down.LOADS,
         "fairness": fairness.LOADS,
         "nodes": scaling.LAYOUTS,
+        "processes": processes.CASES,
         "standby": (standby.RATE, standby.COPY),
     }
     assert [need for need in tables.needs() if need.workload not in known[need.part]] == []
