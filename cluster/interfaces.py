@@ -5,10 +5,10 @@ synchronous, because reads come from memory or from a memory map. Writes are dat
 to the writer, and tells the host when they are durable.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from types import MappingProxyType
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from cluster.packed_rows import NO_ROWS, NOT_STAGED, PackedRows
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
@@ -124,6 +124,29 @@ NO_LATE_TURNS: Mapping[int, int] = MappingProxyType({})
 """See `Host.persisted`."""
 
 
+class LentEntry(NamedTuple):
+    """A verified entry whose data is still in the store's own pieces."""
+
+    term: int
+    kind: int
+    ts: int
+    size_bytes: int
+    pieces: Sequence[memoryview]
+
+
+class EntryLoan(Protocol):
+    """Entries of one group. Close it before the turn goes on, and use none of their pieces after that."""
+
+    @property
+    def entries(self) -> Mapping[int, LentEntry]:
+        """By index."""
+
+    def keep(self, index: int) -> Entry:
+        """Copy an entry, and cache it as `LogStore.entry_nowait` does."""
+
+    def close(self) -> None: ...
+
+
 class LogStore(Protocol):
     """The stored logs and states of all groups of a node: the read side."""
 
@@ -155,6 +178,12 @@ class LogStore(Protocol):
 
     def entry_nowait(self, group: int, index: int) -> Entry:
         """Like `entry`, but raises ReadPending where that would wait for the disk."""
+
+    def lend_entries(self, group: int, indexes: Iterable[int], bytes_max: int) -> EntryLoan | None:
+        """Lend the entries that `entry_nowait` would copy from the disk, up to the one that reaches the bound.
+
+        One that is in memory is left out. It stops before one that is cold, damaged or missing, and raises nothing.
+        """
 
     def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
         """A part of the data of an entry. It may be damaged or missing, so check it. Raises ReadPending."""

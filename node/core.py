@@ -104,7 +104,7 @@ class NodeCore:
         )
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
-        self.release_entry = store.release_entry
+        self.lend_entries, self.release_entry = store.lend_entries, store.release_entry
         self.next_id = itertools.count(1).__next__
         self.next_consumer_id = itertools.count(first_consumer_id(options.boot)).__next__
         self.set_clock = self.host.set_clock

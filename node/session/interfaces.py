@@ -13,6 +13,7 @@ from enum import Enum, auto
 from typing import NamedTuple, Protocol
 
 from cluster.cluster_time import Clock
+from cluster.interfaces import EntryLoan
 from cluster.types import Entry
 from node.broker.effects import Slice
 from node.broker.metadata.machine import MetadataMachine
@@ -186,6 +187,9 @@ class NodeInterface(Protocol):
 
     def entry_nowait(self, group: int, index: int) -> Entry:
         """Like `entry_data`, with the time of the entry."""
+
+    def lend_entries(self, group: int, indexes: Iterable[int], bytes_max: int) -> EntryLoan | None:
+        """See `LogStore.lend_entries`."""
 
     def release_entry(self, group: int, index: int) -> None:
         """See `LogStore.release_entry`."""

@@ -11,6 +11,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cached_property, partial
 from heapq import merge
 from io import BytesIO
@@ -20,7 +21,7 @@ from typing import Any
 
 import lmdb
 
-from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, GroupWrite
+from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, GroupWrite, LentEntry, ReadPending
 from cluster.packed_rows import NOT_STAGED, unpack_rows
 from cluster.repair.terms import EntryInDoubt, infer_terms
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta, UncachedEntry
@@ -45,6 +46,25 @@ INDEXED_ROWS_MAX = 4096
 
 Overlay = dict[int, tuple[int, Entry | RowLocation]]
 """Entries that LMDB lacks, by index: the number of the write, and the entry, or its location once it is durable."""
+
+
+@dataclass(slots=True)
+class Loan:
+    """`cluster.interfaces.EntryLoan`. Its transaction keeps LMDB from reusing the pages."""
+
+    txn: Any
+    cache: EntryCache
+    group: int
+    entries: dict[int, LentEntry]
+
+    def keep(self, index: int) -> Entry:
+        term, kind, ts, _, pieces = self.entries[index]
+        entry = Entry(index, term, kind, ts, b"".join(pieces))
+        self.cache.put_durable(self.group, entry)
+        return entry
+
+    def close(self) -> None:
+        self.txn.abort()
 
 
 class GroupLog:
@@ -174,6 +194,44 @@ class GroupLog:
             raise KeyError(f"group {group} index {index}: no row")
         self._read_cache.put_durable(group, entry)
         return tuple.__new__(UncachedEntry, entry) if is_nowait else entry
+
+    def lend(self, indexes: Iterable[int], bytes_max: int, prefetcher: Prefetcher) -> Loan | None:
+        """See `LogStore.lend_entries`."""
+        group, rows, loan = self._group, dict[int, list[memoryview]](), None
+        # `entry` meets each of these errors again, and deals with it.
+        with suppress(ReadPending, lmdb.Error):
+            for index in filter(self._is_only_in_lmdb, indexes):
+                if prefetcher.is_cold:
+                    prefetcher.admit(group, index)
+                loan = loan or Loan(self._environment.lmdb.begin(buffers=True), self._read_cache, group, {})
+                pieces = self._pieces_in(
+                    loan.txn, self._log, index, partial(schema.log_key, index), prefetcher
+                )
+                if not pieces:
+                    live, key = self._environment.tables[b"live"], partial(schema.live_key, group, index)
+                    pieces = self._pieces_in(loan.txn, live, index, key, prefetcher)
+                if not pieces:
+                    break
+                rows[index] = pieces
+                bytes_max -= sum(map(len, pieces)) - schema.ENTRY_HEAD_BYTES
+                if bytes_max <= 0:
+                    break
+        # In a loop of its own, because the data pushes everything else out of the processor's cache.
+        if loan is not None:
+            with suppress(CorruptRow):
+                for index, pieces in rows.items():
+                    loan.entries[index] = schema.lent_entry(group, index, pieces)
+        return loan
+
+    def _is_only_in_lmdb(self, index: int) -> bool:
+        return not (
+            self._cache.get(self._group, index)
+            or self._read_cache.get(self._group, index)
+            or index in self._unflushed
+            or index in self._unflushed_live
+            or self._is_deleted
+            or self._is_truncated(index)
+        )
 
     def unchecked_range(self, index: int, start: int, end: int, prefetcher: Prefetcher) -> bytes:
         """See `LogStore.unchecked_range`."""
@@ -568,16 +626,18 @@ class GroupLog:
         """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""
         try:
             entry = self._read_overlay(self._unflushed, index)
-            if entry is None and not (
-                self._unflushed_truncations
-                and any(index >= start for _, start in self._unflushed_truncations)
-            ):
+            if entry is None and not self._is_truncated(index):
                 entry = self._read(index, prefetcher)
         except CorruptRow:
             entry = self._read_overlay(self._unflushed_live, index) or self._read_live(index)
             if entry is None:
                 raise
         return entry
+
+    def _is_truncated(self, index: int) -> bool:
+        """Whether LMDB's row in the log no longer counts."""
+        truncations = self._unflushed_truncations
+        return any(index >= start for _, start in truncations) if truncations else False
 
     def _read(self, index: int, prefetcher: Prefetcher | None = None) -> Entry | None:
         return self._read_pieces(self._log, index, partial(schema.log_key, index), prefetcher)
@@ -593,18 +653,24 @@ class GroupLog:
             return None
         try:  # without `Environment.reading`, which takes a tenth of a small read
             with self._environment.lmdb.begin(buffers=True) as txn:
-                pieces: list[Buffer] = []
-                while not pieces or len(pieces[-1]) == schema.PIECE_BYTES_MAX:
-                    began_s = perf_counter()
-                    piece = txn.get(key(len(pieces)), db=table)  # it touches all pages of the piece
-                    if perf_counter() - began_s >= PAGE_FAULT_S_MIN and prefetcher is not None:
-                        prefetcher.check(self._group, index)
-                    if piece is None:
-                        break
-                    pieces.append(piece)
+                pieces = self._pieces_in(txn, table, index, key, prefetcher)
                 return schema.decode_entry(self._group, index, pieces) if pieces else None
         except lmdb.Error as error:
             raise as_store_error(error, self._environment.path) from error
+
+    def _pieces_in(
+        self, txn: Any, table: Any, index: int, key: Callable[[int], bytes], prefetcher: Prefetcher | None
+    ) -> list[memoryview]:
+        pieces: list[memoryview] = []
+        while not pieces or len(pieces[-1]) == schema.PIECE_BYTES_MAX:
+            began_s = perf_counter()
+            piece = txn.get(key(len(pieces)), db=table)  # it touches all pages of the piece
+            if perf_counter() - began_s >= PAGE_FAULT_S_MIN and prefetcher is not None:
+                prefetcher.check(self._group, index)
+            if piece is None:
+                break
+            pieces.append(piece)
+        return pieces
 
     def _read_page(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
         """Like `_read_rows`, also for rows that are still staged."""

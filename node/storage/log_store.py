@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from itertools import islice
 
-from cluster.interfaces import GroupWrite
+from cluster.interfaces import EntryLoan, GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.delta import Delta
 from node.storage.entry_cache import EntryCache
@@ -164,6 +164,10 @@ class LmdbStore:
     def entry_nowait(self, group: int, index: int) -> Entry:
         """Like `entry`, but raises ReadPending if LMDB's pages are not in memory."""
         return self._logs[group].entry(index, self.prefetcher)
+
+    def lend_entries(self, group: int, indexes: Iterable[int], bytes_max: int) -> EntryLoan | None:
+        log = self._logs.get(group)
+        return None if log is None else log.lend(indexes, bytes_max, self.prefetcher)
 
     def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
         return self._logs[group].unchecked_range(index, start, end, self.prefetcher)

@@ -88,7 +88,7 @@ def store(connection: Connection, burst: Publish) -> None:
         assert are_records(packed, 0, count, len(packed))
         for subscription in list(connection.subscriptions.values()):
             subscription.send_chunks(
-                subscription.build_chunks(packed, 0, count), first_offset=burst.first_seq, time_ms=0
+                subscription.build_chunks([packed], 0, count), first_offset=burst.first_seq, time_ms=0
             )
     if total == 7:
         burst.channel.fail(NotFound("deleted"))

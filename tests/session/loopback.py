@@ -3,7 +3,7 @@
 `held` groups apply nothing, as if they had no quorum. Time passes only by `tick`.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -197,6 +197,9 @@ class Loopback:
         if group in self.damaged:
             raise self.damaged[group] if (group, index) in self.entries else LostEntry
         return self.entries[group, index]
+
+    def lend_entries(self, group: int, indexes: Iterable[int], bytes_max: int) -> None:
+        """All entries are in memory."""
 
     def release_entry(self, group: int, index: int) -> None:
         """Nothing is cached."""

@@ -6,10 +6,19 @@ some prefix of what was in flight, as an atomic commit may have happened just be
 
 import random
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.interfaces import DELETE_ALL_ROWS, BeyondLogEnd, Compacted, DamagedRow, GroupWrite, ReadPending
+from cluster.interfaces import (
+    DELETE_ALL_ROWS,
+    BeyondLogEnd,
+    Compacted,
+    DamagedRow,
+    GroupWrite,
+    LentEntry,
+    ReadPending,
+)
 from cluster.packed_rows import STAGED_INDEX_MIN, unpack_rows
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
@@ -210,6 +219,32 @@ class Copy(NamedTuple):
 LATE_CHANCE = 0.2
 
 
+class Loan:
+    """`EntryLoan`. Its pieces are small, so that records straddle them, and any use after `close` raises."""
+
+    PIECE_BYTES = 150
+
+    def __init__(self) -> None:
+        self.entries: dict[int, LentEntry] = {}
+
+    def add(self, entry: Entry) -> int:
+        index, term, kind, ts, data = entry
+        pieces = [
+            memoryview(data)[at : at + self.PIECE_BYTES] for at in range(0, len(data) or 1, self.PIECE_BYTES)
+        ]
+        self.entries[index] = LentEntry(term, kind, ts, len(data), pieces)
+        return len(data)
+
+    def keep(self, index: int) -> Entry:
+        term, kind, ts, _, pieces = self.entries[index]
+        return Entry(index, term, kind, ts, b"".join(pieces))
+
+    def close(self) -> None:
+        for entry in self.entries.values():
+            for piece in entry.pieces:
+                piece.release()
+
+
 class Disk:
     """All groups of a node; implements cluster.interfaces.LogStore.
 
@@ -375,6 +410,15 @@ class Disk:
         if self.is_cold(group, index):
             raise ReadPending
         return self.entry(group, index)
+
+    def lend_entries(self, group: int, indexes: Iterable[int], bytes_max: int) -> Loan:
+        """Each third entry counts as cached."""
+        loan = Loan()
+        with suppress(KeyError, DamagedRow, ReadPending):
+            for index in indexes:
+                if index % 3 and bytes_max > 0:
+                    bytes_max -= loan.add(self.entry_nowait(group, index))
+        return loan
 
     def unchecked_range(self, group: int, index: int, start: int, end: int) -> bytes:
         try:

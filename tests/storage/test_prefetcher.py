@@ -182,6 +182,19 @@ def test_scattered_entries_are_requested_together_and_bring_no_others(reader: Re
     ]
 
 
+@pytest.mark.usefixtures("thrashing")
+def test_cold_entry_is_lent_only_when_it_is_prefetched(reader: Reader) -> None:
+    def lent() -> list[int]:
+        if (loan := reader.store.lend_entries(IN_LOG, [3], 1)) is None:
+            return []
+        loan.close()
+        return list(loan.entries)
+
+    assert (lent(), reader.attempt(IN_LOG, 3)) == ([], None)
+    reader.wait()
+    assert lent() == [3]
+
+
 def test_released_entry_is_read_from_the_store_again(reader: Reader) -> None:
     first = reader.read(IN_LOG, 3)
     assert reader.read(IN_LOG, 3).data is first.data

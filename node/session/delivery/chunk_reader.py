@@ -5,13 +5,15 @@ messages without credit wait here, as slices. The window never shrinks; flow_con
 """
 
 from collections import deque
+from collections.abc import Sequence
+from itertools import islice
 from typing import Any, Final, Protocol, cast
 
 from node.broker.effects import ActiveConsumerChanged, DeliveryTimes, Slice
 from node.broker.queues.streams.commands import Seek, answer_activation
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import UNLIMITED
+from node.session.delivery.consumer import UNLIMITED, ClientConsumer, DeliveryWriter
 from node.session.delivery.filtered_reader import FilteredReader, RecordFilter
 from node.session.delivery.read_ahead import ReadAheadBuffer
 from node.session.delivery.stream_reader import StreamReader
@@ -20,6 +22,8 @@ WINDOW_CHUNKS_MIN: Final = 128
 """The window has room for so many chunks, whatever the credit: a client that renews each one waits for no round.
 
 Half a window is settled at a time, and each such round costs all replicas as much as several chunks cost this node."""
+BATCH_SLICES_MAX: Final = 16
+"""So many are written at once. Those that the bytes of a turn leave over were looked at in vain."""
 
 
 class ChunkWriter(Protocol):
@@ -28,6 +32,12 @@ class ChunkWriter(Protocol):
     @property
     def chunk_credit(self) -> int:
         """It falls as slices are written. Flush the reader when it has risen."""
+
+    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> tuple[int, int]:
+        """Write the first slice as `write` does, and those behind it for as long as nothing is in the way.
+
+        Returns how many messages it has written, and their times in the stream, as `Latencies.add_waits` takes them.
+        """
 
     def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:
         """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_activation`."""
@@ -102,6 +112,19 @@ class ChunkReader(FilteredReader):
             if buffer.count == before:
                 break
         return has_sent
+
+    def _write_joined(self, writer: DeliveryWriter, first: Slice, credit: int) -> tuple[Slice, int] | None:  # noqa: ARG002 - its credit is in chunks
+        """Each slice stays a chunk of its own, but all are settled and counted at once."""
+        if self._is_filtered or self.id in self._consumers.notes.by_holder:
+            return None
+        buffer, batch = self.read_ahead, [first]
+        for piece in islice(buffer.slices, min(self._credit, BATCH_SLICES_MAX) - 1):
+            if piece.first_id != batch[-1].first_id + batch[-1].count:
+                break
+            batch.append(piece)
+        count, waits = cast("ChunkWriter", writer).write_slices(self, batch)
+        buffer.take_slices(count - first.count)
+        return Slice(*first[:3], count, first.first_id, None), waits
 
     def begin(self) -> None:
         """Call this when it is attached. It is flushed at the end of this turn."""

@@ -532,7 +532,8 @@ class ClientConsumer:
         consumers, has_sent, now_ms, may_join = self._consumers, False, 0, portion == UNLIMITED
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
             piece, held = buffer.take(credit if credit < portion else portion), self.unacked
-            may_join &= (self.may_be_scheduled or piece.redelivery is not None) and piece.count < credit
+            if not self.reads_chunks:
+                may_join &= (self.may_be_scheduled or piece.redelivery is not None) and piece.count < credit
             try:
                 if may_join and buffer.count and (joined := self._write_joined(writer, piece, credit)):
                     (piece, waits), due_ms = joined, 0

@@ -4,21 +4,27 @@ A run is delivered in slices, and mostly in order. So the locator remembers wher
 next slice of the run usually begins there. Slices that are scattered over many entries are read by block_indexes.py.
 """
 
-from collections.abc import Callable, Container, Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, NamedTuple
 
-from cluster.interfaces import LostEntry, RepairPending
+from cluster.interfaces import EntryLoan, LentEntry, LostEntry, RepairPending
 from cluster.replication.hollow import MAGIC
 from cluster.types import UncachedEntry
 from node.broker.attempts import FAILURES_MASK, RETURNS_MASK, RETURNS_SHIFT
 from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
-from node.broker.queues.commands.publishing import KIND_ENQUEUE, KIND_ENQUEUE_COPIED, is_placeholder
+from node.broker.queues.commands.publishing import (
+    KIND_ENQUEUE,
+    KIND_ENQUEUE_COPIED,
+    is_placeholder,
+    whole_run_at,
+)
 from node.errors import InternalError
 from node.message import codec
-from node.message.chunk import Chunk
-from node.session.delivery.shared_chunks import Key, SharedChunks
+from node.session.delivery.shared_chunks import KeptChunks, Key, SharedChunks
 from node.session.interfaces import NodeInterface
 
 _NO_ENTRY = (0, 0, 0, b"")
@@ -27,6 +33,17 @@ _NOT_DECODED = (b"", (), None)
 
 CACHED_RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
+
+
+class Located(NamedTuple):
+    """Data that holds the records of a slice, the offset of the first, and their `Locator.due_ms`.
+
+    Pieces that are views are the store's own, and hold only until `Locator.end_loan`.
+    """
+
+    pieces: Sequence[bytes | memoryview]
+    offset: int
+    due_ms: int
 
 
 class Locator:
@@ -43,6 +60,7 @@ class Locator:
         "_decoded",
         "_last_entry",
         "_lease",
+        "_loan",
         "_node",
         "_runs",
         "chunks",
@@ -59,6 +77,7 @@ class Locator:
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
         self._last_entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
         self._decoded: tuple[bytes, object, Any] = _NOT_DECODED
+        self._loan: EntryLoan | None = None
         self.chunks = SharedChunks()
         self.due_ms = 0
 
@@ -135,6 +154,67 @@ class Locator:
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
         return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
 
+    def borrow(self, group: int, slices: Sequence[Slice], bytes_max: int) -> list[Located]:
+        """Locate the first slices, until their entries reach a bound. Call `end_loan` afterwards, even if it raises.
+
+        It raises what `locate` raises for the first slice, and stops before any other that cannot be read.
+        """
+        lent = self._take_loan(group, slices, bytes_max)
+        found: list[Located] = []
+        try:
+            for index, neighbours in groupby(slices, itemgetter(0)):
+                if found and bytes_max <= 0:
+                    break
+                of_entry = list(neighbours)
+                if index in lent and (in_place := self._locate_in_place(group, lent[index], of_entry)):
+                    found += in_place
+                    bytes_max -= lent[index].size_bytes
+                    continue
+                for piece in of_entry:
+                    data, offset = self.locate(group, piece)
+                    if not found or found[-1].pieces[0] is not data:
+                        bytes_max -= len(data)
+                    found.append(Located((data,), offset, self.due_ms))
+                    if bytes_max <= 0:
+                        break
+        except RepairPending, LostEntry, PartlyLost, InternalError:
+            if not found:
+                raise
+        return found
+
+    def end_loan(self) -> None:
+        loan, self._loan = self._loan, None
+        if loan is not None:
+            loan.close()
+
+    def _take_loan(self, group: int, slices: Sequence[Slice], bytes_max: int) -> Mapping[int, LentEntry]:
+        if group >= 0 and self.is_leased(group) and group not in self._node.relayed:
+            last, indexed = self._last_entry[:2], self._block_indexes.by_entry
+            keys = {(group, piece.index): piece.index for piece in slices}
+            indexes = [index for key, index in keys.items() if key != last and key not in indexed]
+            self._loan = self._node.lend_entries(group, indexes, bytes_max)
+        return {} if self._loan is None else self._loan.entries
+
+    def _locate_in_place(self, group: int, lent: LentEntry, slices: list[Slice]) -> list[Located]:
+        """None are found unless they are whole runs, and most of the entry. It is then copied for `locate`.
+
+        A copy is cached. Without that, each further slice of the entry would verify all of it again.
+        """
+        found, used_bytes = list[Located](), 0
+        for _, command_offset, record, count, _, _ in slices:
+            if record or (run := whole_run_at(lent.pieces, command_offset, count)) is None:
+                break
+            command, size_bytes = run
+            found.append(Located(lent.pieces, command_offset + len(command), due_ms(command, 0, 0, lent.ts)))
+            used_bytes += size_bytes
+        if len(found) == len(slices) and 2 * used_bytes >= lent.size_bytes:
+            return found
+        assert self._loan is not None
+        entry = self._loan.keep(slices[0].index)
+        self._last_entry = (group, entry.index, entry.ts, entry.data)
+        self._block_indexes.count_read(group, entry, slices[0].count)
+        return []
+
     def are_dead_letters(self, group: int, piece: Slice) -> bool:
         """Of a slice that was just located. Raises what `locate` raises."""
         if group in self._node.relayed:
@@ -157,12 +237,9 @@ class Locator:
         result: T = self._decoded[2]
         return result
 
-    def take_chunks(self, key: Key) -> Sequence[Chunk] | None:
-        """Those that another reader has made of a slice. None: call `locate`."""
-        if not self.is_leased(key[0]) or (kept := self.chunks.take(key)) is None:
-            return None
-        self.due_ms = kept.due_ms
-        return kept.chunks
+    def take_chunks(self, key: Key) -> KeptChunks | None:
+        """Those that another reader has made of a slice. None: call `borrow`."""
+        return self.chunks.take(key) if self.is_leased(key[0]) else None
 
     def sizes(self, group: int, piece: Slice) -> Iterator[int]:
         """The bytes of each message of a slice. Raises what `locate` raises."""

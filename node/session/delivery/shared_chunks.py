@@ -50,6 +50,10 @@ class SharedChunks:
             if not self._readers[uid]:
                 del self._readers[uid]
 
+    def has_others(self, uid: int) -> bool:
+        """Whether a stream has more than one reader here."""
+        return len(self._readers.get(uid, ())) > 1
+
     def keep(self, uid: int, key: Key, chunks: Sequence[Chunk], *, due_ms: int, now_ms: int) -> None:
         others = len(self._readers.get(uid, ())) - 1
         if others > 0 and key not in self.by_key:

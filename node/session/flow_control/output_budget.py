@@ -101,6 +101,12 @@ class OutputBudget:
         self._waiting_clients.pop(session.conn, None)
         self.set(session, 0, 0)
 
+    def room_bytes(self, session: ClientConnection) -> int:
+        """After so many more bytes for a client in this turn, `may_send` must be asked again."""
+        return min(
+            session.budget_bytes, self.budget.bytes_max - self.budget.size_bytes - self.turn_output_bytes
+        )
+
     def may_send(self, session: ClientConnection, *, at_once: bool = False) -> bool:
         """Whether a client may be sent deliveries. If this budget says no, it gets into `stalled` as soon as it may.
 

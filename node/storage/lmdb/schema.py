@@ -16,12 +16,13 @@ stands in a wrong place (ADR 5).
 """
 
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from cluster.interfaces import LentEntry
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
-from node.storage.checksum import Buffer, checksum, matches, matches_pieces
+from node.storage.checksum import Buffer, checksum, checksum_of_joined, matches, matches_pieces
 from node.storage.errors import CorruptRow
 
 PIECE_BYTES_MAX = 16 * 4096 - 16
@@ -149,9 +150,20 @@ def entry_head(group: int, index: int, first: Buffer) -> EntryHead:
     return EntryHead(*_ENTRY_HEAD.unpack_from(first, _CHECKSUM.size))
 
 
-def decode_entry(group: int, index: int, pieces: list[Buffer]) -> Entry:
+def decode_entry(group: int, index: int, pieces: Sequence[Buffer]) -> Entry:
     """An entry from all its pieces. Raises CorruptRow if the checksum is wrong."""
     return checked_entry(group, index, pieces[0], b"".join([pieces[0][ENTRY_HEAD_BYTES:], *pieces[1:]]))
+
+
+def lent_entry(group: int, index: int, pieces: list[memoryview]) -> LentEntry:
+    """Like `decode_entry`, but the data is not copied."""
+    first = pieces[0]
+    head, data = entry_head(group, index, first), [first[ENTRY_HEAD_BYTES:], *pieces[1:]]
+    seed = checksum(_CHECKSUM_SEED.pack(group, index), first[_CHECKSUM.size : ENTRY_HEAD_BYTES])
+    (stored_checksum,) = _CHECKSUM.unpack_from(first, 0)
+    if sum(map(len, data)) != head.length or checksum_of_joined(data, after=seed) != stored_checksum:
+        raise CorruptRow(group, index, "log row")
+    return LentEntry(*head, data)
 
 
 def checked_entry(group: int, index: int, first: Buffer, data: bytes) -> Entry:

@@ -85,6 +85,10 @@ class Channel(ClientChannel):
     def _failed(self, error):
         self.result = error
 
+    def write_slices(self, reader, slices):
+        self.write(reader, slices[0])
+        return slices[0].count, 0
+
     def write_records(self, data, offset, piece, *_):
         (reader,) = self.consumers.values()
         assert b"x-stream-offset" not in data

@@ -353,7 +353,7 @@ def unpack_bcc_keys(packed: bytes) -> list[str]:
 # --- reading the messages of an entry ---
 
 
-def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
+def enqueue_layout(data: bytes | memoryview, command_offset: int) -> tuple[int, int]:
     """Find the messages of an enqueue command. Returns (offset of record 0, number of records).
 
     Raises:
@@ -371,6 +371,28 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     if records + count * RECORD_BYTES_MIN > command_offset + HEAD.size + length or not count:
         raise MalformedCommand(f"enqueue command at offset {command_offset} does not add up")
     return records, count
+
+
+def whole_run_at(pieces: Sequence[memoryview], command_offset: int, count: int) -> tuple[bytes, int] | None:
+    """In an entry that is in pieces: an enqueue command up to its records, and the bytes of all of it.
+
+    None: the entry must be joined. It is hollow, or the command is copied, has other than `count` messages, or has
+    the end of a piece before its records.
+    """
+    if pieces[0][:3] == MAGIC:
+        return None
+    for piece in pieces:
+        if command_offset < len(piece):
+            break
+        command_offset -= len(piece)
+    command = piece[command_offset:]
+    try:
+        start, total = enqueue_layout(command, 0)
+    except MalformedCommand:
+        return None
+    if total != count or start > len(command) or command[0] == KIND_ENQUEUE_COPIED:
+        return None
+    return bytes(command[:start]), HEAD.size + HEAD.unpack_from(command)[1]
 
 
 def records_bytes(data: bytes, command_offset: int) -> int:

@@ -11,13 +11,15 @@ A block has at least one record.
 
 import struct
 from bisect import bisect_left, bisect_right
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, lru_cache
 from operator import mul, sub
 from typing import NamedTuple
 
 CHUNK_RECORDS = 4096
 """Of a larger block, only so many values at a time are objects."""
+STRETCH_RECORDS = 8
+"""About as many as a reader of a stream takes in a turn."""
 
 _HEAD = struct.Struct(">IB")
 _VALUE = struct.Struct(">Q")
@@ -157,8 +159,14 @@ def position_behind(block: bytes, values: Sequence[int]) -> int:
 
 def count_up_to(block: bytes, field: int, value: int) -> int:
     """Like `bisect_right` in a column by which the block is sorted."""
-    low, distances = _base_and_deltas(block, field)
-    return bisect_right(distances, value - low) if distances else record_count(block) * (low <= value)
+    layout, count = _layout_of(block), record_count(block)
+    distance = value - bounds(block, field)[0]
+    if field not in layout.stored:
+        return count if distance >= 0 else 0
+    width, before = layout.stored[field]
+    first = layout.start + count * before
+    places = range(first, first + count * width, width)
+    return bisect_right(places, distance, key=lambda at: int.from_bytes(block[at : at + width]))
 
 
 def lowest_from(block: bytes, field: int, first: int) -> int | None:
@@ -200,6 +208,19 @@ def record(block: bytes, position: int) -> list[int]:
         at = start + count * before + position * width
         values[field] += int.from_bytes(block[at : at + width])
     return values
+
+
+def records_from(block: bytes, position: int) -> Iterator[tuple[int, ...]]:
+    """Like `record`, for each position from this one on. They are decoded a few at a time."""
+    lows, lows_at, start, stored = _layout_of(block)
+    values, count = lows.unpack_from(block, lows_at), record_count(block)
+    for first in range(position, count, STRETCH_RECORDS):
+        size = min(STRETCH_RECORDS, count - first)
+        found: list[Sequence[int]] = [(low,) * size for low in values]
+        for field, (width, before) in stored.items():
+            distances = _column_layout(size, width).unpack_from(block, start + count * before + first * width)
+            found[field] = [values[field] + distance for distance in distances]
+        yield from zip(*found, strict=True)
 
 
 def select(block: bytes, ranges: Sequence[tuple[int, int]]) -> bytes:

@@ -482,10 +482,7 @@ def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
     if isinstance(block, list):
         yield from block[max(bisect_right(block, position, key=_start_of) - 1, 0) :]
         return
-    for at in range(
-        max(columns.count_up_to(block, START_COLUMN, position) - 1, 0), columns.record_count(block)
-    ):
-        values = columns.record(block, at)
+    for values in columns.records_from(block, max(columns.count_up_to(block, START_COLUMN, position) - 1, 0)):
         yield Extent(
             packed.run_of(values),
             values[START_COLUMN],

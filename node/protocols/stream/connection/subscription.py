@@ -1,7 +1,7 @@
 """A subscription: its credit, its chunks, and the ConsumerUpdate that waits for its answer."""
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from node.message.channel_events import Request
@@ -49,17 +49,20 @@ class Subscription(Handle):
     def chunk_bytes_max(self) -> int:
         return self._shared.frame_max - DELIVER_HEAD_BYTES[self._shared.deliver_version]
 
-    def build_chunks(self, data: bytes, offset: int, count: int) -> list[Chunk]:
-        """Convert records into as few chunks as the frame size allows.
+    def build_chunks(self, pieces: Sequence[bytes | memoryview], offset: int, count: int) -> list[Chunk]:
+        """Convert records, whose data may be in pieces, into as few chunks as the frame size allows.
 
         A message that fits into no frame goes alone in a larger one. Most clients take that, and nothing else would
         let them read on.
         """
         chunks, room = list[Chunk](), self.chunk_bytes_max
+        data, *further = pieces
         while count:
-            entries, taken, offset = chunk_entries(data, offset, min(count, CHUNK_MESSAGES_MAX), room)
+            entries, taken, offset = chunk_entries(
+                data, offset, min(count, CHUNK_MESSAGES_MAX), room, further
+            )
             if not taken:
-                entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES)
+                entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES, further)
             chunks.append(Chunk(entries, taken, chunk_crc(entries)))
             count -= taken
         return chunks

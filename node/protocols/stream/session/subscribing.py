@@ -1,11 +1,12 @@
 """The channel of one subscription: its reader, its chunks, and its turns in a group of single active consumers."""
 
 from collections.abc import Callable, Sequence
+from itertools import takewhile
 from typing import Final, assert_never
 
 from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
-from node.errors import NotFound, PreconditionFailed
+from node.errors import InternalError, NotFound, PreconditionFailed
 from node.message.channel_events import Request
 from node.message.chunk import Chunk
 from node.protocols.stream.connection.events import ConsumerUpdateAnswered, CreditGranted
@@ -24,6 +25,7 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.shared_chunks import Key
 from node.session.flow_control import charges
 from node.session.interfaces import OversizedDelivery
+from node.session.monitoring.latencies import pack_times
 from node.session.pending_requests import Script
 
 FILTER_PREFIX: Final = "filter."
@@ -36,6 +38,9 @@ POST_FILTERING_CLIENTS: Final = (
 
 Rust's does so afterwards, and gets wrong offsets from a chunk with misses. So for any other client each miss cuts the
 chunk, although mixed values then cost a chunk and a credit for each message."""
+
+Built = tuple[Sequence[Chunk], int]
+"""The chunks of a slice, and its `Locator.due_ms`."""
 
 
 class SubscriptionChannel(StreamChannel):
@@ -118,32 +123,79 @@ class SubscriptionChannel(StreamChannel):
         return self.wire.credit
 
     def write(self, consumer: ClientConsumer, piece: Slice) -> None:
-        """Another reader's chunks save the records, unless the firehose needs them."""
-        context, chunks = self.session.context, None
-        if context.locator.chunks.by_key and self.session.vhost not in context.firehose.vhosts:
-            chunks = context.locator.take_chunks(self.key_of(consumer, piece))
-        if chunks is None:
-            super().write(consumer, piece)
-            return
-        self._send(piece, chunks)
-        for traffic in self.holders[consumer.id].traffic:
-            traffic.deliver_no_ack += piece.count
+        self.write_slices(consumer, (piece,))
 
-    def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - a chunk has neither
-        reader, locator = self.reader, self.session.context.locator
-        assert reader is not None, "deliveries follow `begin`"
-        chunks = self.wire.build_chunks(data, offset, piece.count)
-        # Once most of an entry is sent, the next one gets its memory, which is still in the processor's cache.
-        if 2 * sum([len(each.entries) for each in chunks]) >= len(data):
-            self.session.node.release_entry(reader.group, piece.index)
-        locator.chunks.keep(
-            reader.uid,
-            self.key_of(reader, piece),
-            chunks,
-            due_ms=locator.due_ms,
-            now_ms=self.session.node.now_ms(),
-        )
-        self._send(piece, chunks)
+    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> tuple[int, int]:
+        """All are located, then converted, and then framed. So each step finds its code in the processor's cache."""
+        context, wire = self.session.context, self.wire
+        bytes_max = min(context.output_budget.room_bytes(self.session), wire.credit * wire.chunk_bytes_max)
+        try:
+            if self.session.vhost in context.firehose.vhosts:
+                built = self._build_chunks(reader, slices[:1], bytes_max, is_tapped=True)
+            else:
+                built = self._take_shared_chunks(reader, slices, bytes_max) or self._build_chunks(
+                    reader, slices, bytes_max, is_tapped=False
+                )
+        except InternalError as error:
+            self.fail_to_write(slices[0], error)
+            return slices[0].count, 0
+        finally:
+            context.locator.end_loan()
+        stopwatch, count, waits = context.consumers.stopwatch, 0, 0
+        cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
+        for piece, (chunks, due_ms) in zip(slices, built, strict=False):
+            self._send(piece, chunks)
+            count += piece.count
+            waits += pack_times(cluster_ms - due_ms, piece.count)
+        context.locator.due_ms = built[0][1]
+        self._delivered_count += count
+        self._last_delivered_offset = slices[0].first_id + count - 2
+        for traffic in self.holders[reader.id].traffic:
+            traffic.deliver_no_ack += count
+        self.update_held_bytes()
+        return count, waits
+
+    def _take_shared_chunks(
+        self, reader: ClientConsumer, slices: Sequence[Slice], bytes_max: int
+    ) -> list[Built]:
+        """Those that other readers have made of the first slices."""
+        locator, credit, built = self.session.context.locator, self.wire.credit, list[Built]()
+        for piece in slices:
+            if not locator.chunks.by_key or (kept := locator.take_chunks(self.key_of(reader, piece))) is None:
+                break
+            built.append((kept.chunks, kept.due_ms))
+            credit, bytes_max = credit - len(kept.chunks), bytes_max - kept.size_bytes
+            if credit <= 0 or bytes_max <= 0:
+                break
+        return built
+
+    def _build_chunks(
+        self, reader: ClientConsumer, slices: Sequence[Slice], bytes_max: int, *, is_tapped: bool
+    ) -> list[Built]:
+        """Of the first slices, up to one that another reader has built, or that takes the last credit."""
+        node, locator, wire = self.session.node, self.session.context.locator, self.wire
+        if shared := locator.chunks.by_key:
+            slices = [slices[0], *takewhile(lambda each: self.key_of(reader, each) not in shared, slices[1:])]
+        credit, built = wire.credit, list[Built]()
+        located = locator.borrow(reader.group, slices, bytes_max)
+        for piece, (data, offset, due_ms) in zip(slices, located, strict=False):
+            chunks = wire.build_chunks(data, offset, piece.count)
+            built.append((chunks, due_ms))
+            if is_tapped:
+                self.copy_to_firehose(self.holders[reader.id].queue, b"".join(data), offset, piece)
+            # Once most of a cached entry is sent, the next one gets its memory.
+            if type(data[0]) is bytes and 2 * sum([len(each.entries) for each in chunks]) >= len(data[0]):
+                node.release_entry(reader.group, piece.index)
+            credit -= len(chunks)
+            if credit <= 0:
+                break
+        if locator.chunks.has_others(reader.uid):
+            now_ms = node.now_ms()
+            for piece, (kept, due_ms) in zip(slices, built, strict=False):
+                locator.chunks.keep(
+                    reader.uid, self.key_of(reader, piece), kept, due_ms=due_ms, now_ms=now_ms
+                )
+        return built
 
     def key_of(self, reader: ClientConsumer, piece: Slice) -> Key:
         return (reader.group, *piece[:4], self.wire.chunk_bytes_max)
@@ -162,10 +214,7 @@ class SubscriptionChannel(StreamChannel):
                 self.session.conn, wire.stream, wire.oversized_offset, self.core.frame_max
             )
             self.session.context.outputs.append(line)
-        self._delivered_count += piece.count
-        self._last_delivered_offset = piece.first_id + piece.count - 2
         self.count_output(size_bytes)
-        self.update_held_bytes()
 
     def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
         self.wire.send_consumer_update(is_active=is_active)

@@ -2,6 +2,7 @@
 """The compiled hot path of the stream protocol. `reference.py` specifies it, and `messages.py` converts rare shapes."""
 
 cimport cython
+from cpython.buffer cimport PyBUF_SIMPLE, PyBuffer_Release, PyObject_GetBuffer
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int8_t, uint8_t
 from libc.string cimport memchr, memcpy, strlen
@@ -265,29 +266,88 @@ def pack_batch(bytes batch not None, int64_t offset, int64_t limit, bytes filter
     return packer.out.copy(), count, offset
 
 
-def chunk_entries(bytes data not None, int64_t offset, int64_t count, int64_t room):
-    cdef Span records = span_of(data)
+@cython.final
+cdef class Records:
+    """Reads records from data that is in pieces. Only a record that straddles two of them is copied."""
+
+    cdef tuple pieces
+    cdef Py_ssize_t next_piece
+    cdef Span rest  # of the present piece
+    cdef int64_t left_bytes  # of all pieces
+    cdef Buffer joined
+
+    def __cinit__(self, tuple pieces not None):
+        self.pieces = pieces
+        for piece in pieces:
+            self.left_bytes += span_of_piece(piece).size
+
+    cdef int read(self, int64_t size, Buffer into) except -1:
+        """Pass so many bytes, and copy them unless `into` is None."""
+        cdef int64_t part
+        if not 0 <= size <= self.left_bytes:
+            raise ValueError(f"{size} bytes are wanted where the data has {self.left_bytes} more")
+        self.left_bytes -= size
+        while True:
+            part = min(size, self.rest.size)
+            if into is not None:
+                into.put(self.rest.at, part)
+            self.rest, size = span(self.rest.at + part, self.rest.size - part), size - part
+            if self.rest.size or self.next_piece == len(self.pieces):
+                return 0
+            self.rest = span_of_piece(self.pieces[self.next_piece])
+            self.next_piece += 1
+
+    cdef inline int take(self, Span* record) except -1:
+        """The next record, which holds until the next call."""
+        cdef int64_t size = record_end(self.rest.at, self.rest.size, 0)
+        if size >= 0:
+            record[0] = span(self.rest.at, size)
+            self.rest = span(self.rest.at + size, self.rest.size - size)
+            self.left_bytes -= size
+            return 0
+        if self.joined is None:
+            self.joined = Buffer()
+        self.joined.size = 0
+        self.read(8, self.joined)
+        size = <int64_t> get32(self.joined.data) + get32(self.joined.data + 4)
+        self.joined.reserve(8 + min(size, self.left_bytes))
+        self.read(size, self.joined)
+        record[0] = span(self.joined.data, self.joined.size)
+        return 0
+
+
+cdef Span span_of_piece(piece) except *:
+    """It holds for as long as the piece does, which is immutable."""
+    cdef Py_buffer view
+    PyObject_GetBuffer(piece, &view, PyBUF_SIMPLE)
+    cdef Span whole = span(<const uint8_t*> view.buf, view.len)
+    PyBuffer_Release(&view)
+    return whole
+
+
+def chunk_entries(data, int64_t offset, int64_t count, int64_t room, further=()):
+    cdef Records records = Records((data, *further))
     cdef Buffer out = Buffer(), scratch = Buffer()
-    cdef int64_t start, end, taken = 0
+    cdef int64_t start, taken = 0
+    cdef Span record
     cdef bytes rare
-    if not 0 <= offset <= records.size or count < 0:
-        raise ValueError(f"offset {offset}, count {count} in {records.size} bytes")
-    out.reserve(min(records.size - offset, room, RUN_BYTES_MAX))
+    if count < 0:
+        raise ValueError(f"count {count}")
+    records.read(offset, None)
+    out.reserve(min(records.left_bytes, room, RUN_BYTES_MAX))
     while taken < count:
-        end = record_end(records.at, records.size, offset)
-        if end < 0:
-            raise ValueError(f"record at {offset} ends beyond the data of {records.size} bytes")
+        records.take(&record)
         out.take(4)
         start = out.size
-        if not put_message(out, scratch, records.at + offset):
-            rare = message_at(data, offset)[0]
+        if not put_message(out, scratch, record.at):
+            rare = message_at(record.at[:record.size], 0)[0]
             out.size = start
             out.put(rare, len(rare))
         if out.size > room:
             out.size = start - 4
             break
         put32(out.data + start - 4, out.size - start)
-        offset = end
+        offset += record.size
         taken += 1
     return out.finish(), taken, offset
 

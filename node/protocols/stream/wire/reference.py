@@ -5,6 +5,7 @@ a client's bytes: each stops before what it cannot take. Tests compare this modu
 """
 
 import zlib
+from collections.abc import Sequence
 
 from node.errors import FrameError
 from node.limits import STREAM_FILTER_BYTES_MAX
@@ -85,8 +86,10 @@ def pack_batch(
     return b"".join(records), len(records), offset
 
 
-def chunk_entries(data: bytes, offset: int, count: int, room: int) -> tuple[bytes, int, int]:
-    """Make plain entries of up to `count` records, as many as fit into `room` bytes.
+def chunk_entries(
+    data: bytes | memoryview, offset: int, count: int, room: int, further: Sequence[bytes | memoryview] = ()
+) -> tuple[bytes, int, int]:
+    """Make plain entries of up to `count` records, as many as fit into `room` bytes. The data goes on in `further`.
 
     Returns:
         The entries, their number, and the offset of the first record that was not taken.
@@ -94,6 +97,7 @@ def chunk_entries(data: bytes, offset: int, count: int, room: int) -> tuple[byte
     Raises:
         ValueError: the data ends before the last record does.
     """
+    data = b"".join([data, *further])
     check_range(data, offset, count)
     entries = []
     for _ in range(count):

@@ -48,6 +48,14 @@ def test_replacing_values_gives_the_bytes_that_encoding_gives(
     assert columns.decode(columns.encode(by_field), 2) == by_field[:2]
 
 
+@given(RECORDS, VALUES)
+def test_sorted_block_is_read_from_the_place_of_a_value(records: list[list[int]], value: int) -> None:
+    records = sorted(records * 4)
+    block = columns.encode(list(zip(*records, strict=True)))
+    later = columns.records_from(block, columns.count_up_to(block, 0, value))
+    assert list(map(list, later)) == [record for record in records if record[0] > value]
+
+
 @given(RECORDS, VALUES, VALUES)
 def test_searches_find_the_values_of_a_range(records: list[list[int]], first: int, last: int) -> None:
     values = [record[1] for record in records]

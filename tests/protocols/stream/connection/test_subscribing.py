@@ -16,7 +16,7 @@ from tests.protocols.stream.frames import Chunk
 def deliver(subscription: Subscription, *bodies: bytes) -> int:
     records = {body: pack_record("", "s", BasicProperties(), body) for body in {*bodies}}
     data = b"..." + b"".join([records[body] for body in bodies])
-    built = subscription.build_chunks(data, 3, len(bodies))
+    built = subscription.build_chunks([data], 3, len(bodies))
     return subscription.send_chunks(built, first_offset=10, time_ms=99, committed_offset=50)
 
 

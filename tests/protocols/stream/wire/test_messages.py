@@ -2,6 +2,7 @@
 
 import hashlib
 import tracemalloc
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -128,6 +129,28 @@ def test_both_codecs_stop_at_the_same_message(random: Generator) -> None:
             room = random.randrange(len(each) + 1)
             assert codec.chunk_entries(records, 0, count, room) == reference.chunk_entries(
                 records, 0, count, room
+            )
+
+
+@pytest.mark.parametrize("module", [codec, reference])
+def test_records_may_be_cut_into_pieces_anywhere(module: Any, random: Generator) -> None:
+    for _ in range(ROUNDS // 10):
+        data = b"..." + b"".join([pack(any_message(random)) for _ in range(3)])
+        cuts = sorted([0, len(data), *[random.randrange(len(data) + 1) for _ in range(random.randrange(40))]])
+        first, *further = [memoryview(data)[start:stop] for start, stop in pairwise(cuts)]
+        for room in (1 << 20, len(data) // 2):
+            assert module.chunk_entries(first, 3, 3, room, further) == reference.chunk_entries(
+                data, 3, 3, room
+            )
+
+
+@pytest.mark.parametrize("module", [codec, reference])
+def test_pieces_that_end_within_a_record_are_refused(module: Any) -> None:
+    record = pack(f.data_message(b"body"))
+    for size_bytes in range(len(record)):
+        with pytest.raises(ValueError, match="bytes"):
+            module.chunk_entries(
+                record[: size_bytes // 2], 0, 1, 1 << 20, [record[size_bytes // 2 : size_bytes]]
             )
 
 
