@@ -13,6 +13,7 @@ LINUX_ONLY = [
     "aiohttp",
     "cryptography",
     "cramjam",
+    "deflate",
     "google",
     "grpc",
     "jwt",

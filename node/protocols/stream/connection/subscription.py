@@ -4,12 +4,14 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from deflate import crc32
+
 from node.message.channel_events import Request
 from node.message.chunk import Chunk
 from node.protocols.stream.connection.events import CREDIT_GRANTED, ConsumerUpdateAnswered
 from node.protocols.stream.connection.handle import Handle, SharedConnectionState
 from node.protocols.stream.wire import frames
-from node.protocols.stream.wire.codec import chunk_crc, chunk_entries
+from node.protocols.stream.wire.codec import chunk_entries
 from node.protocols.stream.wire.frames import CHUNK_MESSAGES_MAX, DELIVER_HEAD_BYTES
 from node.protocols.stream.wire.requests import ConsumerUpdateResponse, Subscribe
 
@@ -63,7 +65,7 @@ class Subscription(Handle):
             )
             if not taken:
                 entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES, further)
-            chunks.append(Chunk(entries, taken, chunk_crc(entries)))
+            chunks.append(Chunk(entries, taken, crc32(entries)))
             count -= taken
         return chunks
 

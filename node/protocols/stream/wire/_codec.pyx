@@ -7,8 +7,6 @@ from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize
 from libc.stdint cimport int8_t, uint8_t
 from libc.string cimport memchr, memcpy, strlen
 
-import zlib
-
 from node.limits import STREAM_FILTER_BYTES_MAX
 from node.protocols.amqp10.wire import encoded, field_values, layout, to_record
 from node.protocols.stream.wire import entries
@@ -22,7 +20,6 @@ include "../../../message/_stored_form.pxi"
 include "../../amqp10/wire/_encoded.pxi"
 include "../../amqp10/wire/_to_record.pxi"
 include "../../amqp10/wire/_from_record.pxi"
-include "_crc.pxi"
 
 cdef enum:
     PUBLISH = 2

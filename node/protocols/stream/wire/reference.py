@@ -4,7 +4,6 @@
 a client's bytes: each stops before what it cannot take. Tests compare this module with the compiled one.
 """
 
-import zlib
 from collections.abc import Sequence
 
 from node.errors import FrameError
@@ -108,7 +107,3 @@ def chunk_entries(
         entries.append(len(message).to_bytes(4) + message)
         offset = end
     return b"".join(entries), len(entries), offset
-
-
-def chunk_crc(entries: bytes) -> int:
-    return zlib.crc32(entries)

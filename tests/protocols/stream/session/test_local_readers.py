@@ -67,8 +67,8 @@ def shared_of(broker: Broker) -> SharedChunks:
 @pytest.fixture
 def built(monkeypatch: pytest.MonkeyPatch) -> list[bytes]:
     """The entries of each chunk that is built."""
-    entries, crc = list[bytes](), subscription.chunk_crc
-    monkeypatch.setattr(subscription, "chunk_crc", lambda each: entries.append(each) or crc(each))
+    entries, crc = list[bytes](), subscription.crc32
+    monkeypatch.setattr(subscription, "crc32", lambda each: entries.append(each) or crc(each))
     return entries
 
 

@@ -1,6 +1,5 @@
 """The mapping between messages and records, and the compiled codec against its reference, also on damaged input."""
 
-import hashlib
 import tracemalloc
 from itertools import pairwise
 from typing import Any
@@ -205,13 +204,6 @@ def test_other_protocols_see_only_a_verified_user_id(claimed: bytes, shown: str 
     message = encode_message(Message(properties=Properties(user_id=claimed), body=data_body(b"body")))
     assert (stored(message).properties.user_id, read(pack(message))) == (shown, message)
     assert decode_message(for_amqp10(pack(message))).properties.user_id == (shown and claimed)
-
-
-@compiled
-def test_the_compiled_crc_is_that_of_zlib_at_each_length() -> None:
-    data = hashlib.shake_128(b"entries").digest(1 << 20)
-    for size_bytes in (*range(700), 65_537, len(data)):
-        assert codec.chunk_crc(data[:size_bytes]) == reference.chunk_crc(data[:size_bytes]), size_bytes
 
 
 @compiled
