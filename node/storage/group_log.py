@@ -197,7 +197,8 @@ class GroupLog:
 
     def lend(self, indexes: Iterable[int], bytes_max: int, prefetcher: Prefetcher) -> Loan | None:
         """See `LogStore.lend_entries`."""
-        group, rows, loan = self._group, dict[int, list[memoryview]](), None
+        group, loan = self._group, None
+        rows: dict[int, list[memoryview]] = {}
         # `entry` meets each of these errors again, and deals with it.
         with suppress(ReadPending, lmdb.Error):
             for index in filter(self._is_only_in_lmdb, indexes):

@@ -59,12 +59,12 @@ class Node:
         """Check the records and the time of each slice that is found, and say how it was."""
         ways = []
         try:
-            for piece, found in zip(slices, self._locator.borrow(1, slices, bytes_max), strict=False):
-                data = b"".join(found.pieces)
+            for piece, due_ms, pieces, offset in self._locator.borrow(1, slices, bytes_max):
+                data = b"".join(pieces)
                 expected = records(piece.index)[piece.first_record :][: piece.count]
-                assert data[found.offset : codec.skip(data, found.offset, piece.count)] == b"".join(expected)
-                assert found.due_ms == entry(piece.index).ts
-                ways.append("copied" if isinstance(found.pieces[0], bytes) else "lent")
+                assert data[offset : codec.skip(data, offset, piece.count)] == b"".join(expected)
+                assert due_ms == entry(piece.index).ts
+                ways.append("copied" if isinstance(pieces[0], bytes) else "lent")
         finally:
             self._locator.end_loan()
         return ways
@@ -84,7 +84,11 @@ def test_whole_runs_are_lent_up_to_the_entry_that_reaches_the_bound(node: Node) 
 
 
 def test_part_of_a_run_is_copied_and_its_entry_is_cached_for_the_rest(node: Node) -> None:
-    assert node.read(RUNS[0].part(100, RECORDS), RUNS[1], RUNS[2].part(0, 100)) == ["copied", "lent", "copied"]
+    assert node.read(RUNS[0].part(100, RECORDS), RUNS[1], RUNS[2].part(0, 100)) == [
+        "copied",
+        "lent",
+        "copied",
+    ]
     assert node.lend_entries(1, [1, 3], 1 << 20) is None
 
 

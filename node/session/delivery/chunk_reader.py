@@ -12,11 +12,13 @@ from typing import Any, Final, Protocol, cast
 from node.broker.effects import ActiveConsumerChanged, DeliveryTimes, Slice
 from node.broker.queues.streams.commands import Seek, answer_activation
 from node.broker.queues.streams.readers import WINDOW_MAX
+from node.message.chunk import Chunk
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, DeliveryWriter
 from node.session.delivery.filtered_reader import FilteredReader, RecordFilter
 from node.session.delivery.read_ahead import ReadAheadBuffer
 from node.session.delivery.stream_reader import StreamReader
+from node.session.monitoring.latencies import pack_times
 
 WINDOW_CHUNKS_MIN: Final = 128
 """The window has room for so many chunks, whatever the credit: a client that renews each one waits for no round.
@@ -24,6 +26,9 @@ WINDOW_CHUNKS_MIN: Final = 128
 Half a window is settled at a time, and each such round costs all replicas as much as several chunks cost this node."""
 BATCH_SLICES_MAX: Final = 16
 """So many are written at once. Those that the bytes of a turn leave over were looked at in vain."""
+
+SliceChunks = tuple[Slice, int, Sequence[Chunk]]
+"""A slice, its `Locator.due_ms`, and its chunks."""
 
 
 class ChunkWriter(Protocol):
@@ -33,11 +38,8 @@ class ChunkWriter(Protocol):
     def chunk_credit(self) -> int:
         """It falls as slices are written. Flush the reader when it has risen."""
 
-    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> tuple[int, int]:
-        """Write the first slice as `write` does, and those behind it for as long as nothing is in the way.
-
-        Returns how many messages it has written, and their times in the stream, as `Latencies.add_waits` takes them.
-        """
+    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> list[SliceChunks]:
+        """Write the first slice as `write` does, and those behind it for as long as nothing is in the way."""
 
     def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:
         """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_activation`."""
@@ -88,7 +90,9 @@ class ChunkReader(FilteredReader):
 
     @property
     def _credit(self) -> int:
-        return 0 if self.writer is None else cast("ChunkWriter", self.writer).chunk_credit
+        writer: Any = self.writer  # a `ChunkWriter`; `cast` would cost a call
+        credit: int = 0 if writer is None else writer.chunk_credit
+        return credit
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         end_id = slices[-1].first_id + slices[-1].count
@@ -105,7 +109,7 @@ class ChunkReader(FilteredReader):
         buffer, has_sent = self.read_ahead, False
         self._session.stalled.pop(self.id, None)
         while buffer.count and self._credit > 0:
-            count = self._skip_misses() if self._is_filtered else next(buffer.peek(1)).count
+            count = self._skip_misses() if self._is_filtered else buffer.slices[0].count
             before = buffer.count
             if count:
                 has_sent |= StreamReader.flush(self, count)
@@ -122,7 +126,12 @@ class ChunkReader(FilteredReader):
             if piece.first_id != batch[-1].first_id + batch[-1].count:
                 break
             batch.append(piece)
-        count, waits = cast("ChunkWriter", writer).write_slices(self, batch)
+        stopwatch, count, waits = self._consumers.stopwatch, 0, 0
+        cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
+        for piece, due_ms, _ in cast("ChunkWriter", writer).write_slices(self, batch):
+            count += piece.count
+            if due_ms:
+                waits += pack_times(cluster_ms - due_ms, piece.count)
         buffer.take_slices(count - first.count)
         return Slice(*first[:3], count, first.first_id, None), waits
 
@@ -145,7 +154,8 @@ class ChunkReader(FilteredReader):
 
     def time_ms(self, piece: Slice) -> int:
         """When the stream stored the slice that is being written. A merge changes the time of its entry, not this."""
-        self._prune_timestamps(piece.first_id)
+        if len(self._times) > 1:
+            self._prune_timestamps(piece.first_id)
         return self._times[0][1]
 
     def _prune_timestamps(self, next_id: int) -> None:

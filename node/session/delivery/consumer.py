@@ -511,8 +511,7 @@ class ClientConsumer:
 
         Under a shared prefetch, `count_max` is this consumer's share of the credit. A stream's filter sets it too.
         """
-        writer = self.writer
-        if writer is None:
+        if (writer := self.writer) is None:
             return False
         session = writer.session
         buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED

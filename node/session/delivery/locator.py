@@ -7,7 +7,7 @@ next slice of the run usually begins there. Slices that are scattered over many 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import Any
 
 from cluster.interfaces import EntryLoan, LentEntry, LostEntry, RepairPending
 from cluster.replication.hollow import MAGIC
@@ -24,6 +24,7 @@ from node.broker.queues.commands.publishing import (
 )
 from node.errors import InternalError
 from node.message import codec
+from node.session.delivery.block_indexes import SLICE_MESSAGES_MAX
 from node.session.delivery.shared_chunks import KeptChunks, Key, SharedChunks
 from node.session.interfaces import NodeInterface
 
@@ -35,15 +36,11 @@ CACHED_RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
 
 
-class Located(NamedTuple):
-    """Data that holds the records of a slice, the offset of the first, and their `Locator.due_ms`.
+Located = tuple[Slice, int, Sequence[bytes | memoryview], int]
+"""A slice, its `Locator.due_ms`, pieces of data that hold its records, and the offset of the first.
 
-    Pieces that are views are the store's own, and hold only until `Locator.end_loan`.
-    """
-
-    pieces: Sequence[bytes | memoryview]
-    offset: int
-    due_ms: int
+Pieces that are views are the store's own, and hold only until `Locator.end_loan`.
+"""
 
 
 class Locator:
@@ -159,6 +156,10 @@ class Locator:
 
         It raises what `locate` raises for the first slice, and stops before any other that cannot be read.
         """
+        first = slices[0]
+        if len(slices) == 1 and (first.count <= SLICE_MESSAGES_MAX or first.index == self._last_entry[1]):
+            data, offset = self.locate(group, first)  # a loan would cost more than it saves
+            return [(first, self.due_ms, (data,), offset)]
         lent = self._take_loan(group, slices, bytes_max)
         found: list[Located] = []
         try:
@@ -172,9 +173,9 @@ class Locator:
                     continue
                 for piece in of_entry:
                     data, offset = self.locate(group, piece)
-                    if not found or found[-1].pieces[0] is not data:
+                    if not found or found[-1][2][0] is not data:
                         bytes_max -= len(data)
-                    found.append(Located((data,), offset, self.due_ms))
+                    found.append((piece, self.due_ms, (data,), offset))
                     if bytes_max <= 0:
                         break
         except RepairPending, LostEntry, PartlyLost, InternalError:
@@ -200,12 +201,14 @@ class Locator:
 
         A copy is cached. Without that, each further slice of the entry would verify all of it again.
         """
-        found, used_bytes = list[Located](), 0
-        for _, command_offset, record, count, _, _ in slices:
+        found: list[Located] = []
+        used_bytes = 0
+        for piece in slices:
+            _, command_offset, record, count, _, _ = piece
             if record or (run := whole_run_at(lent.pieces, command_offset, count)) is None:
                 break
             command, size_bytes = run
-            found.append(Located(lent.pieces, command_offset + len(command), due_ms(command, 0, 0, lent.ts)))
+            found.append((piece, due_ms(command, 0, 0, lent.ts), lent.pieces, command_offset + len(command)))
             used_bytes += size_bytes
         if len(found) == len(slices) and 2 * used_bytes >= lent.size_bytes:
             return found

@@ -87,7 +87,7 @@ class Channel(ClientChannel):
 
     def write_slices(self, reader, slices):
         self.write(reader, slices[0])
-        return slices[0].count, 0
+        return [(slices[0], 0, ())]
 
     def write_records(self, data, offset, piece, *_):
         (reader,) = self.consumers.values()

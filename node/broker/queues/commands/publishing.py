@@ -379,7 +379,7 @@ def whole_run_at(pieces: Sequence[memoryview], command_offset: int, count: int) 
     None: the entry must be joined. It is hollow, or the command is copied, has other than `count` messages, or has
     the end of a piece before its records.
     """
-    if pieces[0][:3] == MAGIC:
+    if bytes(pieces[0][:3]) == MAGIC:
         return None
     for piece in pieces:
         if command_offset < len(piece):

@@ -20,6 +20,8 @@ SUBSCRIPTION_ID_COUNT: Final = 256
 _CORRELATION_ID_MODULUS: Final = 1 << 31
 _UNLIMITED_BYTES: Final = 1 << 31
 
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+
 
 class Subscription(Handle):
     """Invariant: while chunks are held, there is no credit.
@@ -57,15 +59,15 @@ class Subscription(Handle):
         A message that fits into no frame goes alone in a larger one. Most clients take that, and nothing else would
         let them read on.
         """
-        chunks, room = list[Chunk](), self.chunk_bytes_max
-        data, *further = pieces
+        chunks: list[Chunk] = []
+        data, further, room = pieces[0], pieces[1:], self.chunk_bytes_max
         while count:
             entries, taken, offset = chunk_entries(
                 data, offset, min(count, CHUNK_MESSAGES_MAX), room, further
             )
             if not taken:
                 entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES, further)
-            chunks.append(Chunk(entries, taken, crc32(entries)))
+            chunks.append(_new(Chunk, (entries, taken, crc32(entries))))
             count -= taken
         return chunks
 

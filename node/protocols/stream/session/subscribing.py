@@ -8,7 +8,6 @@ from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.errors import InternalError, NotFound, PreconditionFailed
 from node.message.channel_events import Request
-from node.message.chunk import Chunk
 from node.protocols.stream.connection.events import ConsumerUpdateAnswered, CreditGranted
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.session.channel import StreamChannel
@@ -20,12 +19,11 @@ from node.protocols.stream.wire.requests import OffsetKind
 from node.session.channels.channel import ClientChannel
 from node.session.channels.streams import read_chunks
 from node.session.clients.client import ClientSession, Row
-from node.session.delivery.chunk_reader import ChunkReader
+from node.session.delivery.chunk_reader import ChunkReader, SliceChunks
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.shared_chunks import Key
 from node.session.flow_control import charges
 from node.session.interfaces import OversizedDelivery
-from node.session.monitoring.latencies import pack_times
 from node.session.pending_requests import Script
 
 FILTER_PREFIX: Final = "filter."
@@ -38,9 +36,6 @@ POST_FILTERING_CLIENTS: Final = (
 
 Rust's does so afterwards, and gets wrong offsets from a chunk with misses. So for any other client each miss cuts the
 chunk, although mixed values then cost a chunk and a credit for each message."""
-
-Built = tuple[Sequence[Chunk], int]
-"""The chunks of a slice, and its `Locator.due_ms`."""
 
 
 class SubscriptionChannel(StreamChannel):
@@ -123,47 +118,40 @@ class SubscriptionChannel(StreamChannel):
         return self.wire.credit
 
     def write(self, consumer: ClientConsumer, piece: Slice) -> None:
-        self.write_slices(consumer, (piece,))
+        self.session.context.locator.due_ms = self.write_slices(consumer, (piece,))[0][1]
 
-    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> tuple[int, int]:
-        """All are located, then converted, and then framed. So each step finds its code in the processor's cache."""
-        context, wire = self.session.context, self.wire
-        bytes_max = min(context.output_budget.room_bytes(self.session), wire.credit * wire.chunk_bytes_max)
-        try:
-            if self.session.vhost in context.firehose.vhosts:
-                built = self._build_chunks(reader, slices[:1], bytes_max, is_tapped=True)
-            else:
-                built = self._take_shared_chunks(reader, slices, bytes_max) or self._build_chunks(
-                    reader, slices, bytes_max, is_tapped=False
+    def write_slices(self, reader: ClientConsumer, slices: Sequence[Slice]) -> list[SliceChunks]:
+        """All are located, then converted, and then framed. So each step finds its code in the processor's cache.
+
+        Another reader's chunks save the records, unless the firehose needs them.
+        """
+        session, wire, context = self.session, self.wire, self.session.context
+        is_tapped, bytes_max = session.vhost in context.firehose.vhosts, 0
+        if len(slices) > 1 and not is_tapped:
+            bytes_max = min(context.output_budget.room_bytes(session), wire.credit * wire.chunk_bytes_max)
+        is_shared = context.locator.chunks.by_key and not is_tapped
+        built = self._take_shared_chunks(reader, slices, bytes_max) if is_shared else None
+        if not built:
+            try:
+                built = self._build_chunks(
+                    reader, slices[:1] if is_tapped else slices, bytes_max, is_tapped=is_tapped
                 )
-        except InternalError as error:
-            self.fail_to_write(slices[0], error)
-            return slices[0].count, 0
-        finally:
-            context.locator.end_loan()
-        stopwatch, count, waits = context.consumers.stopwatch, 0, 0
-        cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
-        for piece, (chunks, due_ms) in zip(slices, built, strict=False):
-            self._send(piece, chunks)
-            count += piece.count
-            waits += pack_times(cluster_ms - due_ms, piece.count)
-        context.locator.due_ms = built[0][1]
-        self._delivered_count += count
-        self._last_delivered_offset = slices[0].first_id + count - 2
-        for traffic in self.holders[reader.id].traffic:
-            traffic.deliver_no_ack += count
-        self.update_held_bytes()
-        return count, waits
+            except InternalError as error:
+                self.fail_to_write(slices[0], error)
+                return [(slices[0], 0, ())]
+        self._send(built)
+        return built
 
     def _take_shared_chunks(
         self, reader: ClientConsumer, slices: Sequence[Slice], bytes_max: int
-    ) -> list[Built]:
+    ) -> list[SliceChunks]:
         """Those that other readers have made of the first slices."""
-        locator, credit, built = self.session.context.locator, self.wire.credit, list[Built]()
+        locator, credit = self.session.context.locator, self.wire.credit
+        built: list[SliceChunks] = []
         for piece in slices:
-            if not locator.chunks.by_key or (kept := locator.take_chunks(self.key_of(reader, piece))) is None:
+            if (kept := locator.take_chunks(self.key_of(reader, piece))) is None:
                 break
-            built.append((kept.chunks, kept.due_ms))
+            built.append((piece, kept.due_ms, kept.chunks))
             credit, bytes_max = credit - len(kept.chunks), bytes_max - kept.size_bytes
             if credit <= 0 or bytes_max <= 0:
                 break
@@ -171,50 +159,59 @@ class SubscriptionChannel(StreamChannel):
 
     def _build_chunks(
         self, reader: ClientConsumer, slices: Sequence[Slice], bytes_max: int, *, is_tapped: bool
-    ) -> list[Built]:
+    ) -> list[SliceChunks]:
         """Of the first slices, up to one that another reader has built, or that takes the last credit."""
         node, locator, wire = self.session.node, self.session.context.locator, self.wire
-        if shared := locator.chunks.by_key:
-            slices = [slices[0], *takewhile(lambda each: self.key_of(reader, each) not in shared, slices[1:])]
-        credit, built = wire.credit, list[Built]()
-        located = locator.borrow(reader.group, slices, bytes_max)
-        for piece, (data, offset, due_ms) in zip(slices, located, strict=False):
-            chunks = wire.build_chunks(data, offset, piece.count)
-            built.append((chunks, due_ms))
-            if is_tapped:
-                self.copy_to_firehose(self.holders[reader.id].queue, b"".join(data), offset, piece)
-            # Once most of a cached entry is sent, the next one gets its memory.
-            if type(data[0]) is bytes and 2 * sum([len(each.entries) for each in chunks]) >= len(data[0]):
-                node.release_entry(reader.group, piece.index)
-            credit -= len(chunks)
-            if credit <= 0:
-                break
-        if locator.chunks.has_others(reader.uid):
-            now_ms = node.now_ms()
-            for piece, (kept, due_ms) in zip(slices, built, strict=False):
-                locator.chunks.keep(
-                    reader.uid, self.key_of(reader, piece), kept, due_ms=due_ms, now_ms=now_ms
-                )
+        shared, credit = locator.chunks, wire.credit
+        if shared.by_key and len(slices) > 1:
+            unbuilt = takewhile(lambda each: self.key_of(reader, each) not in shared.by_key, slices[1:])
+            slices = [slices[0], *unbuilt]
+        built: list[SliceChunks] = []
+        try:
+            for piece, due_ms, data, offset in locator.borrow(reader.group, slices, bytes_max):
+                chunks = wire.build_chunks(data, offset, piece.count)
+                built.append((piece, due_ms, chunks))
+                if is_tapped:
+                    self.copy_to_firehose(self.holders[reader.id].queue, b"".join(data), offset, piece)
+                # Once most of a cached entry is sent, the next one gets its memory.
+                if type(data[0]) is bytes and 2 * sum([len(each.entries) for each in chunks]) >= len(data[0]):
+                    node.release_entry(reader.group, piece.index)
+                credit -= len(chunks)
+                if credit <= 0:
+                    break
+        finally:
+            locator.end_loan()
+        if shared.has_others(reader.uid):
+            for piece, due_ms, kept in built:
+                shared.keep(reader.uid, self.key_of(reader, piece), kept, due_ms=due_ms, now_ms=node.now_ms())
         return built
 
     def key_of(self, reader: ClientConsumer, piece: Slice) -> Key:
         return (reader.group, *piece[:4], self.wire.chunk_bytes_max)
 
-    def _send(self, piece: Slice, chunks: Sequence[Chunk]) -> None:
-        wire, oversized, reader = self.wire, self.wire.oversized_offset, self.reader
+    def _send(self, built: list[SliceChunks]) -> None:
+        wire, reader, count, size_bytes = self.wire, self.reader, 0, 0
         assert reader is not None, "deliveries follow `begin`"
-        size_bytes = wire.send_chunks(
-            chunks,
-            first_offset=piece.first_id - 1,
-            time_ms=reader.time_ms(piece),
-            committed_offset=reader.last_offset,
-        )
-        if oversized is None and wire.oversized_offset is not None:
-            line = OversizedDelivery(
-                self.session.conn, wire.stream, wire.oversized_offset, self.core.frame_max
+        for piece, _, chunks in built:
+            oversized = wire.oversized_offset
+            size_bytes += wire.send_chunks(
+                chunks,
+                first_offset=piece.first_id - 1,
+                time_ms=reader.time_ms(piece),
+                committed_offset=reader.last_offset,
             )
-            self.session.context.outputs.append(line)
+            count += piece.count
+            if oversized is None and wire.oversized_offset is not None:
+                line = OversizedDelivery(
+                    self.session.conn, wire.stream, wire.oversized_offset, self.core.frame_max
+                )
+                self.session.context.outputs.append(line)
+        self._delivered_count += count
+        self._last_delivered_offset = built[0][0].first_id + count - 2
+        for traffic in self.holders[reader.id].traffic:
+            traffic.deliver_no_ack += count
         self.count_output(size_bytes)
+        self.update_held_bytes()
 
     def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
         self.wire.send_consumer_update(is_active=is_active)

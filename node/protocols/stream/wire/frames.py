@@ -17,7 +17,12 @@ CHUNK_HEAD: Final = struct.Struct(
 _CHUNK_MAGIC: Final = 0x50
 _CHUNK_EPOCH: Final = 1
 CHUNK_MESSAGES_MAX: Final = 0xFFFF
-DELIVER_HEAD_BYTES: Final = {1: HEAD.size + 1 + CHUNK_HEAD.size, 2: HEAD.size + 9 + CHUNK_HEAD.size}
+_DELIVER: Final = int(Key.DELIVER)
+_DELIVER_HEADS: Final = {
+    1: struct.Struct(f"{HEAD.format}B{CHUNK_HEAD.format[1:]}"),
+    2: struct.Struct(f"{HEAD.format}BQ{CHUNK_HEAD.format[1:]}"),
+}
+DELIVER_HEAD_BYTES: Final = {version: layout.size for version, layout in _DELIVER_HEADS.items()}
 """By version: all of a Deliver frame but its entries."""
 MESSAGE_OVERHEAD_BYTES: Final = DELIVER_HEAD_BYTES[2] + 4
 """A message can be delivered in a frame that is so much larger."""
@@ -123,16 +128,10 @@ def deliver_head(
     committed_offset: int,
 ) -> bytes:
     """A Deliver frame up to its `count` plain entries. Only version 2 has the offset of the last committed chunk."""
-    return b"".join(
-        (
-            HEAD.pack(DELIVER_HEAD_BYTES[version] - 4 + size_bytes, Key.DELIVER, version),
-            subscription_id.to_bytes(),
-            max(committed_offset, first_offset).to_bytes(8) if version == 2 else b"",
-            CHUNK_HEAD.pack(
-                _CHUNK_MAGIC, 0, count, count, time_ms, _CHUNK_EPOCH, first_offset, crc, size_bytes
-            ),
-        )
-    )
+    chunk = (_CHUNK_MAGIC, 0, count, count, time_ms, _CHUNK_EPOCH, first_offset, crc, size_bytes)
+    front = (max(committed_offset, first_offset),) if version == 2 else ()
+    layout = _DELIVER_HEADS[version]
+    return layout.pack(layout.size - 4 + size_bytes, _DELIVER, version, subscription_id, *front, *chunk)
 
 
 def string(text: str) -> bytes:
