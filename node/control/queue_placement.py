@@ -32,7 +32,9 @@ PACKED_QUEUES_MAX = 500
 PACKED_BYTES_MAX = 1 << 30
 """A shard is full with so many queues or stored bytes. Once the cluster grows, it is copied and placed as a whole."""
 PACKED_QUEUES_MAX_RELAYED = 4
-"""The same where members have different shards. Beyond it, the numbers of queues are evened out."""
+"""The same where nodes have different shards. Beyond it, the numbers of queues are evened out."""
+PACKED_QUEUES_MAX_PROCESSES = 32
+"""The same where only the processes of a node have different shards."""
 QUEUES_PER_SHARD_REUSE = 500
 SHARD_REUSES_MAX = 32
 """Among many queues, a few more in one shard do not matter. So a burst repeats a choice, once for each so many."""
@@ -134,7 +136,7 @@ def choose(
     for shard, count in counts.items():
         for node in placements[shard].voters:
             stored[node] += count
-    packed_max = PACKED_QUEUES_MAX if is_fully_replicated(roster) else PACKED_QUEUES_MAX_RELAYED
+    packed_max = PACKED_QUEUES_MAX if is_fully_replicated(roster) else _uneven_queues_max(roster)
 
     def fill(shard: int) -> tuple[int, int]:
         """The fullest shard that has room comes first, and otherwise the emptiest."""
@@ -170,7 +172,7 @@ def choose_moves(
             if own >= count + 2
             and (own > RATIO_TO_MEAN_MAX * mean or (count < RATIO_TO_MEAN_MIN * mean and own - 1 >= mean))
         ]
-        if own <= PACKED_QUEUES_MAX_RELAYED:
+        if own <= _uneven_queues_max(roster):
             placements, led = roster.placements, _queue_counts_by_leader(roster, counts)
             led_max = led[placements[source].leader] - 2
             emptier = [shard for shard in emptier if led[placements[shard].leader] <= led_max]
@@ -202,6 +204,13 @@ def packing_target(roster: Roster, source: int, counts: dict[int, int], large: C
 
 def large_shards(stored: Mapping[int, int]) -> set[int]:
     return {shard for shard, size in stored.items() if size >= PACKED_BYTES_MAX}
+
+
+def _uneven_queues_max(roster: Roster) -> int:
+    """So many queues stay together in a shard where members have different shards."""
+    node_count = len(roster.node_names)
+    has_all_shards = node_count <= roster.voter_count and node_count < len(roster.members)
+    return PACKED_QUEUES_MAX_PROCESSES if has_all_shards else PACKED_QUEUES_MAX_RELAYED
 
 
 def _queue_counts_by_leader(roster: Roster, counts: dict[int, int]) -> Counter[int]:

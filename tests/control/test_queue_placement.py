@@ -45,6 +45,14 @@ def leaders(roster: Roster, declarers: Iterable[int], *, is_among_first: bool = 
     ]
 
 
+def test_each_process_of_a_node_packs_its_queues_and_keeps_them_packed() -> None:
+    counts = dict.fromkeys(range(1, PROCESSES.shard_count + 1), 0) | Counter(shards_of(PROCESSES, [1] * 60))
+    used = [shard for shard, count in counts.items() if count]
+    assert len({PROCESSES.placements[shard].leader for shard in used}) == len(used) == 4
+    moved = [choose_moves(PROCESSES, shard, counts, iter(range(60))) for shard in used]
+    assert sum(map(len, moved)) <= 4
+
+
 def test_queues_of_one_client_spread_over_all_nodes() -> None:
     assert sorted(Counter(leaders(NINE, [4] * 18)).values()) == [1, 2, 2, 2, 2, 2, 2, 2, 3]
     many = Counter(leaders(NINE, [4] * 900))
