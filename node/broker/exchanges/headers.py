@@ -4,6 +4,7 @@ from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Any
 
 from node.broker.argument_tables import Arguments, decode_table, erlang_term
+from node.broker.compact import SmallSet, with_item, without_item
 from node.broker.exchanges.exchange_type import BindingView, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
@@ -17,23 +18,38 @@ _IndexKey = tuple[str, Hashable]
 """The name and the value of a header."""
 
 
-class Headers[BindingT: BindingView](ExchangeType[BindingT], name="headers"):
-    """Keeps a pattern for each binding, and an index, so that a message is not compared with all of them.
+class _IndexNode:
+    """The bindings that need the header values on the path to it, and perhaps more."""
 
-    Invariant: a message that matches a pattern has one of the (header, value) pairs under which the pattern is
-    indexed, or the pattern is in `_unconditional`. The index is no part of the replicated state: it only narrows the
-    search.
+    __slots__ = ("children", "uids")
+
+    def __init__(self) -> None:
+        self.children: dict[str, dict[Hashable, _IndexNode]] | None = None  # by header and value
+        self.uids: SmallSet[int] = ()
+
+    def ensure_child(self, name: str, value: Hashable) -> _IndexNode:
+        if self.children is None:
+            self.children = {}
+        return self.children.setdefault(name, {}).setdefault(value, _IndexNode())
+
+
+class Headers[BindingT: BindingView](ExchangeType[BindingT], name="headers"):
+    """Keeps a pattern for each binding, and a trie of conditions, so that a message is not compared with all of them.
+
+    A binding stands at the first vacant node of each of its paths, or else at the path's end. So a path adds at most
+    one node, and a message meets at most one binding in vain at each node that it reaches.
+
+    Invariant: a message that matches a pattern reaches a node of its binding. The trie is no part of the replicated
+    state: it only narrows the search.
     """
 
-    __slots__ = ("_index", "_index_keys", "_patterns", "_unconditional")
+    __slots__ = ("_patterns", "_root")
     uses_message = True
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
         self._patterns: dict[int, tuple[BindingT, HeadersPattern]] = {}
-        self._index: dict[str, dict[Hashable, set[int]]] = {}  # uids by header and value
-        self._index_keys: dict[int, list[_IndexKey]] = {}
-        self._unconditional: set[int] = set()
+        self._root = _IndexNode()
 
     def check_binding(self, routing_key: str, arguments: Arguments) -> None:
         mode = arguments.get("x-match", "all")
@@ -49,40 +65,54 @@ class Headers[BindingT: BindingView](ExchangeType[BindingT], name="headers"):
 
     def add(self, binding: BindingT) -> None:
         pattern = HeadersPattern(decode_table(binding.arguments))
-        index_keys = pattern.index_keys()
-        if not pattern.is_any:
-            if not index_keys:
-                self._unconditional.add(binding.uid)
-            # One condition is enough, because all must be met. The rarest one narrows the search most.
-            index_keys = sorted(index_keys, key=lambda key: len(self._index.get(key[0], {}).get(key[1], ())))[
-                :1
-            ]
-        for name, value in index_keys:
-            self._index.setdefault(name, {}).setdefault(value, set()).add(binding.uid)
         self._patterns[binding.uid] = (binding, pattern)
-        self._index_keys[binding.uid] = index_keys
+        for path in pattern.index_paths():
+            node = self._root
+            for name, value in path:
+                node = node.ensure_child(name, value)
+                if not node.uids:
+                    break
+            node.uids = with_item(node.uids, binding.uid)
 
     def remove(self, binding: BindingT) -> None:
-        del self._patterns[binding.uid]
-        self._unconditional.discard(binding.uid)
-        for name, value in self._index_keys.pop(binding.uid):
-            by_value = self._index[name]
-            by_value[value].remove(binding.uid)
-            if not by_value[value]:
-                del by_value[value]
-            if not by_value:
-                del self._index[name]
+        _, pattern = self._patterns.pop(binding.uid)
+        for path in pattern.index_paths():
+            self._remove_from_path(binding.uid, path)
+
+    def _remove_from_path(self, uid: int, path: list[_IndexKey]) -> None:
+        """Also prune the nodes that become empty."""
+        node, steps = self._root, []
+        for name, value in path:
+            assert node.children is not None, "the binding stands further down"
+            steps.append((node.children, name, value))
+            node = node.children[name][value]
+            if uid in node.uids:
+                break
+        node.uids = without_item(node.uids, uid)
+        for children, name, value in reversed(steps):
+            child = children[name][value]
+            if child.uids or child.children:
+                break
+            del children[name][value]
+            if not children[name]:
+                del children[name]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
         if not self._patterns:
             return ()
         table = message.headers()
-        uids = set(self._unconditional)
-        for name in self._index.keys() & table.keys():
-            by_value = self._index[name]
-            uids.update(
-                by_value.get(_ANY_VALUE, ()), by_value.get(_index_value(_comparable(table[name])), ())
-            )
+        uids: set[int] = set()
+        reached = [self._root]
+        for node in reached:  # which grow meanwhile
+            uids.update(node.uids)
+            if not node.children:
+                continue
+            for name in node.children.keys() & table.keys():
+                by_value, value = node.children[name], _index_value(_comparable(table[name]))
+                if value in by_value:
+                    reached.append(by_value[value])
+                if value is not _ANY_VALUE and _ANY_VALUE in by_value:
+                    reached.append(by_value[_ANY_VALUE])
         candidates = [self._patterns[uid] for uid in sorted(uids)]
         return [binding for binding, pattern in candidates if pattern.matches(table)]
 
@@ -107,8 +137,10 @@ class HeadersPattern:
             if key != "x-match" and (with_x or not key.startswith("x-"))
         }
 
-    def index_keys(self) -> list[_IndexKey]:
-        return [(name, _index_value(value)) for name, value in self._conditions.items()]
+    def index_paths(self) -> list[list[_IndexKey]]:
+        """A message that matches has all the header values of one of these paths."""
+        keys = [(name, _index_value(self._conditions[name])) for name in sorted(self._conditions)]
+        return [[key] for key in keys] if self.is_any else [keys]
 
     def matches(self, headers: Mapping[str, Any]) -> bool:
         """Whether the headers meet the conditions. The steps are bounded by the smaller of the two tables."""

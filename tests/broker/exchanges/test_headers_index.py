@@ -39,6 +39,9 @@ def test_index_agrees_with_the_patterns_while_bindings_come_and_go() -> None:
         headers = table()
         patterns = {uid: HeadersPattern(decode_table(each.arguments)) for uid, each in bound.items()}
         assert match(exchange, headers) == [uid for uid in bound if patterns[uid].matches(headers)]
+    for each in bound.values():
+        exchange.remove(each)
+    assert not (exchange._root.uids or exchange._root.children)
 
 
 def test_message_is_not_compared_with_every_binding() -> None:
@@ -48,3 +51,22 @@ def test_message_is_not_compared_with_every_binding() -> None:
     with counted() as work:
         assert match(exchange, {"kind": "order", "number": 500}) == [500]
     assert work.lines < 200
+
+
+def test_message_is_not_compared_with_all_bindings_that_share_one_of_its_values() -> None:
+    exchange = Headers({}, ())
+    for uid in range(1000):
+        exchange.add(binding(uid, dict(zip(("region", "kind", "size"), f"{uid:03}", strict=True))))
+    with counted() as work:
+        assert match(exchange, {"size": "7", "kind": "6", "region": "5"}) == [567]
+    assert work.lines < 200
+
+
+def test_void_headers_reach_each_node_once() -> None:
+    """A void value and a void condition have the same place in the index."""
+    exchange, names = Headers({}, ()), [f"h{number:02}" for number in range(12)]
+    for uid in range(12):
+        exchange.add(binding(uid, dict.fromkeys(names[: uid + 1])))
+    with counted() as work:
+        assert match(exchange, dict.fromkeys(names)) == list(range(12))
+    assert work.lines < 1000
