@@ -42,6 +42,7 @@ from node.session.publishing.router import NoPlanYet
 
 Outbox = Iterable[tuple[int, DeadLetter]]
 """Letters of one queue: runs, each with the sequence number of its first message."""
+BatchOptions = tuple[int, int, int, bytes, Move | None, bool]
 
 IN_FLIGHT_MAX = 512
 """Most dead letters of a queue in flight. Their targets must remember so many numbers."""
@@ -99,7 +100,7 @@ class DeadLetterBatch:
         self,
         first: int,
         route: RoutePlan,
-        options: tuple[int, int, int, bytes, Move | None, bool],
+        options: BatchOptions,
         *,
         is_moved: bool,
     ) -> None:
@@ -112,6 +113,12 @@ class DeadLetterBatch:
         self.packed: list[bytes] = []
         self.trace_flags: dict[int, commands.TraceFlag] = {}
         self.size_bytes = self.cost_bytes = 0
+
+    def is_continued_by(
+        self, number: int, route: RoutePlan, options: BatchOptions, *, is_moved: bool
+    ) -> bool:
+        is_alike = route is self.route and options == self.options and is_moved == self.is_moved
+        return is_alike and number == self.last + 1
 
     def leave_out(self, targets: tuple[tuple[int, Obstacle], ...]) -> None:
         """The letters are not sent to these queues, but set aside for them."""
@@ -201,6 +208,8 @@ class DeadLetterForwarder:
         self._group = group
         self._uid = uid
         self._in_flight: deque[DeadLetterBatch] = deque()
+        self._open_batch: DeadLetterBatch | None = None  # the present `forward` may add to it
+        self._low = 0  # the first number of the outbox, at the present `forward`
         self._sender = OutboxSender(
             context, partial(_submit_done, context.node, group, uid, self._in_flight), RETRY_MS
         )
@@ -276,15 +285,22 @@ class DeadLetterForwarder:
             return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
         if self._context.node.metadata.is_shard_uncertain(self._uid):
             return  # a twin would use the numbers of other messages
-        low, room = 0, self._in_flight_max()
+        try:
+            self._send_runs(record, outbox)
+        finally:  # a letter that meets a fault must not hold up those before it
+            self._submit_open_batch()
+
+    def _send_runs(self, record: QueueRecord, outbox: Outbox) -> None:
+        """A batch spans runs, because a client that rejects messages one by one makes a run of each."""
+        self._low, room = 0, self._in_flight_max()
         for first, dead_letter in outbox:
-            low, stop = low or first, first + room
+            self._low, stop = self._low or first, first + room
             last = first + dead_letter.run[3] - 1
             room -= dead_letter.run[3]
-            if last <= sender.sent:
+            if last <= self._sender.sent:
                 continue
             if dead_letter.target or record.settings.dead_letters:
-                if not self._send(record, dead_letter, first, low, stop):
+                if not self._send(record, dead_letter, first, stop):
                     return
             elif self._router.is_deleted() and first < stop:
                 self._skip(first, last, Exit.ABANDONED)
@@ -313,6 +329,7 @@ class DeadLetterForwarder:
 
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
+        self._submit_open_batch()
         nothing = DeadLetterBatch(
             max(first, self._sender.sent + 1), NOWHERE, (0, -1, 0, b"", None, False), is_moved=False
         )
@@ -320,7 +337,7 @@ class DeadLetterForwarder:
         nothing.note(nothing.first, last, reason)
         self._submit(nothing, last)
 
-    def _send(self, record: QueueRecord, dead_letter: DeadLetter, first: int, low: int, stop: int) -> bool:
+    def _send(self, record: QueueRecord, dead_letter: DeadLetter, first: int, stop: int) -> bool:
         """Send the unsent messages of a run whose numbers are below `stop`. Returns whether more can be sent now."""
         index, command_offset, first_record, count = dead_letter.run[:4]
         number = max(first, self._sender.sent + 1)
@@ -339,7 +356,7 @@ class DeadLetterForwarder:
             self._skip(number, end - 1, Exit.UNREADABLE)
             return found.messages == left
         offset, arrival = found.offset, Arrival.of_command(found.data, found.command_offset)
-        batch: DeadLetterBatch | None = None
+        batch, is_moved = self._open_batch, dead_letter.target > 0
         trace_flags = self._trace_flags_of(dead_letter)
         move = Move(self._last_number())
         previous: DeadLetterTemplate | None = None
@@ -364,12 +381,12 @@ class DeadLetterForwarder:
                 move if prepared.is_move else None,
                 prepared.is_move and arrival.is_dead_letter,
             )
-            if batch is None or batch.route is not route or batch.options != options:
-                following = DeadLetterBatch(number, route, options, is_moved=dead_letter.target > 0)
+            if batch is None or not batch.is_continued_by(number, route, options, is_moved=is_moved):
+                following = DeadLetterBatch(number, route, options, is_moved=is_moved)
                 if not (self._may_begin(following, after=batch) and self._is_within_rate(following, packed)):
                     break
-                self._submit(batch, low)
-                batch = following
+                self._submit_open_batch()
+                batch = self._open_batch = following
             elif not (self._may_add(batch.plan) and self._is_within_rate(batch, packed)):
                 break
             if (record_number := first_record + number - first) in trace_flags:
@@ -380,7 +397,6 @@ class DeadLetterForwarder:
             number += 1
             if self._context.taps.open and not dead_letter.target:
                 self._show_to_taps(record, packed, route)
-        self._submit(batch, low)
         return number == first + count
 
     def _route(
@@ -492,14 +508,16 @@ class DeadLetterForwarder:
         size_bytes = self._sender.in_flight_bytes + (batch.size_bytes if batch is not None else 0)
         return size_bytes >= IN_FLIGHT_BYTES_MAX or self._work > STEP_WORK_MAX
 
-    def _submit(self, batch: DeadLetterBatch | None, low: int) -> None:
+    def _submit_open_batch(self) -> None:
+        batch, self._open_batch = self._open_batch, None
         if batch is not None:
-            if not self._sender.sent:  # it has given up those that were in flight
-                self._in_flight.clear()
-            self._in_flight.append(batch)
-            self._sender.send(
-                partial(self._send_batch, batch, low), last=batch.last, size_bytes=batch.size_bytes
-            )
+            self._submit(batch, self._low)
+
+    def _submit(self, batch: DeadLetterBatch, low: int) -> None:
+        if not self._sender.sent:  # it has given up those that were in flight
+            self._in_flight.clear()
+        self._in_flight.append(batch)
+        self._sender.send(partial(self._send_batch, batch, low), last=batch.last, size_bytes=batch.size_bytes)
 
     def _send_batch(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:
         with (

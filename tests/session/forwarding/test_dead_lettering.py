@@ -46,6 +46,21 @@ def _reject(client: Client, queue: str = SOURCE) -> None:
     client.send(1, m.BasicReject(delivery_tag=got.method.delivery_tag, requeue=False))
 
 
+def test_messages_that_are_rejected_one_by_one_share_a_command_and_keep_their_order() -> None:
+    broker = Loopback()
+    client = _open(broker, {"x-dead-letter-exchange": "dead", "x-dead-letter-routing-key": TARGET}, TARGET)
+    client.publish(TARGET, b"first use")
+    for number in range(20):
+        client.publish(SOURCE, b"%d" % number, headers={"number": number})
+    client.send(1, m.BasicConsume(queue=SOURCE))
+    client.take()
+    broker.commands.clear()
+    order = [*range(0, 20, 2), *range(1, 20, 2)]
+    client.send(1, *[m.BasicReject(delivery_tag=number + 1, requeue=False) for number in order])
+    assert [group for group, _ in broker.commands].count(broker.place("/", TARGET)) == 1
+    assert [_got(client, TARGET).body for _ in range(21)] == [b"first use", *[b"%d" % each for each in order]]
+
+
 def test_rejected_message_gets_x_death_with_reason_queue_and_route() -> None:
     """x-death and its neighbours; the rest of the message is as it was."""
     broker = Loopback()
