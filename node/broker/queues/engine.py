@@ -403,7 +403,7 @@ class Engine:
                 continue
             if queue.delayed.count and queue.settings.is_fair:
                 self.reserving[uid] = None
-            if (due := queue.next_due()) and not 0 < queue.due_ts <= due:
+            if (due := queue.due_for_timer(self.now)) and not 0 < queue.due_ts <= due:
                 queue.due_ts = due
                 self.timers.add(due, uid)
                 self.timers.trim(len(self.queues))

@@ -34,7 +34,7 @@ def try_reserve_for_lost_node(engine: Engine, consumer: Consumer, queue: Queue, 
     wait_ms = min(queue.settings.disconnected_timeout_ms, EXPIRY_MS_MAX)
     if not 0 < consumer.deadline() < now + wait_ms:
         consumer.timeout_ms, consumer.assigned_at = wait_ms, [(1, now)]
-    queue.is_timed = queue.has_timeouts = True
+    queue.note_timeout()
     if was_active:
         queue.consumers.active = consumer
     return True

@@ -280,7 +280,7 @@ def timers_are_forgotten_at_restore(patch: Patch) -> None:
 
     def restore(machine: Any, rows: Any) -> None:
         with pytest.MonkeyPatch.context() as once:
-            once.setattr(Queue, "next_due", lambda _: 0)
+            once.setattr(Queue, "due_for_timer", lambda *_: 0)
             original(machine, rows)
 
     patch.setattr(QueueMachine, "restore", restore)

@@ -194,7 +194,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         queue.consumers.pending_gets |= {consumer.key: consumer}
     queue.consumers.attached_count += consumer.attached
     if timeout_ms:
-        queue.is_timed = queue.has_timeouts = True
+        queue.note_timeout()
 
 
 def encode_held(chunk: list[HeldRun]) -> bytes:

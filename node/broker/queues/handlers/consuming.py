@@ -60,7 +60,7 @@ def attach(
         if isinstance(reply, Rejection):
             return
         if consumer.timeout_ms:
-            queue.is_timed = queue.has_timeouts = True
+            queue.note_timeout()
         engine.dirty.touch(uid)
         engine.consumers.add(consumer, queue)
         queue.consumers.attach(consumer, engine)

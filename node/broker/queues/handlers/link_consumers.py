@@ -84,7 +84,7 @@ def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> b
     engine.consumers.remove(consumer, queue)
     reservations.reserve_deliveries(engine, consumer, queue, key)
     consumer.timeout_ms, consumer.assigned_at = RESERVATION_TIMEOUT_MS, [(1, now)] if consumer.unacked else []
-    queue.is_timed = queue.has_timeouts = True
+    queue.note_timeout()
     return True
 
 

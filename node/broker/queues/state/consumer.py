@@ -223,9 +223,15 @@ class Consumer(CountedByOwner):
             self.assigned_at.pop()
 
     def note_assigned(self, first_id: int, now: int) -> None:
-        """Record when the deliveries from `first_id` on were assigned."""
-        if not self.assigned_at or self.assigned_at[-1][1] != now:
+        """Record when the deliveries from `first_id` on were assigned, and forget the times of settled ones.
+
+        Replicas differ in when they ask for the `deadline`, so the result must not depend on that.
+        """
+        if not self.chunks or next(iter(self.chunks.values()))[0][0] >= first_id:
+            self.assigned_at = [(first_id, now)]
+        elif not self.assigned_at or self.assigned_at[-1][1] != now:
             self.assigned_at += ((first_id, now),)
+            self.deadline()
 
     def deadline(self) -> int:
         """Return when the time for its oldest delivery ends. 0: it holds none, or may keep them."""

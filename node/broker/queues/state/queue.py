@@ -122,6 +122,7 @@ class Queue(CountedByOwner):
     due_ts: int = 0  # when its timer fires; 0: it has none
     is_timed: bool = False  # time may change something in the queue
     has_timeouts: bool = False  # it has or had a consumer with a timeout
+    timeout_ms_min: int = 0  # a new deadline of a consumer lies at least so far ahead; 0: unknown
     observer: Observer = _NO_OBSERVER  # that of its engine
     gone: list[Run] = EMPTY_LIST
     blocks_to_release: list[bytes] = EMPTY_LIST
@@ -850,8 +851,37 @@ class Queue(CountedByOwner):
         is_busy = self.backfill_pending[1] or len(self.consumers.by_key) > self.consumers.attached_count
         return not (has_messages or is_busy or self.kind.keeps_messages or self.outbox.waiting)
 
+    def note_timeout(self) -> None:
+        """Call this when a consumer gets a timeout."""
+        self.is_timed = self.has_timeouts = True
+        self.timeout_ms_min = 0
+
+    def due_for_timer(self, now: int) -> int:
+        """Like `next_due` at the end of an entry, but it may leave out what is not due before the present timer.
+
+        A deadline only moves later, and a new one lies a whole timeout ahead. So a busy queue looks at all its
+        consumers when its timer fires, and not in each entry.
+        """
+        if not self.has_timeouts or (self.timeout_ms_min and 0 < self.due_ts <= now + self.timeout_ms_min):
+            return self._due_without_deadlines()
+        timed = [consumer for consumer in self.consumers.by_key.values() if consumer.timeout_ms]
+        # A running commit hides a deadline, which may return at any time.
+        self.timeout_ms_min = min([0 if each.prepared_id else each.timeout_ms for each in timed], default=0)
+        return self._due_with_deadlines(timed)
+
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
+        return self._due_with_deadlines(self.consumers.by_key.values() if self.has_timeouts else ())
+
+    def _due_with_deadlines(self, consumers: Iterable[Consumer]) -> int:
+        due = self._due_without_deadlines()
+        for consumer in consumers:
+            deadline = consumer.deadline() if consumer.timeout_ms else 0
+            if deadline:
+                due = min(due or deadline, deadline)
+        return due
+
+    def _due_without_deadlines(self) -> int:
         due = self.delayed.next_due() if self.delayed.count else 0
         for lane in self.ready_sources:
             run = lane.next_run()
@@ -863,8 +893,4 @@ class Queue(CountedByOwner):
         if self.settings.expires_ms and not self.consumers.attached_count:
             unused = self.used_ts + self.settings.expires_ms
             due = min(due or unused, unused)
-        for consumer in self.consumers.by_key.values() if self.has_timeouts else ():
-            deadline = consumer.deadline() if consumer.timeout_ms else 0
-            if deadline:
-                due = min(due or deadline, deadline)
         return due
