@@ -16,6 +16,7 @@ SHRUNK = {
     "consensus": {},
     "declare": {"EXISTING": 2, "REQUESTS": 2, "BEST_OF": 1},
     "deliver": {"RUNS": 2, "KEYS": 20, "BEST_OF": 1},
+    "features": {"ROUNDS": 1, "BURST": 2},
     "link": {"ROUND_S": 0.01, "ROUNDS": 1, "AT_ONCE": 2},
     "management": {"QUEUES": 10, "BINDINGS": 10, "CONNECTIONS": 10, "TIMES": 1},
     "queue": {"ROUNDS": 100, "LONG_RUNS": 100, "BEST_OF": 1},
