@@ -303,6 +303,9 @@ class Vhost:
         node = self.exchanges.get(exchange)
         if node is None:
             return (), False
+        # Each new topic comes here, and `amq.topic` often has subscribers but no bindings.
+        if exchange and not (node.outgoing or alternates) and node.record.alternate is None:
+            return (), exchange == via
         route, _, visited = self._follow_bindings(node, routing_keys, message, follows, alternates)
         return route, self.exchanges[via] in visited
 
