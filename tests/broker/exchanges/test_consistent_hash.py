@@ -12,6 +12,7 @@ import pytest
 from node.broker.exchanges import consistent_hash
 from node.broker.metadata import changes as commands
 from tests.broker.exchanges.driver import LoneExchange
+from tests.broker.metadata.checkpoints import as_rows, restored
 from tests.broker.metadata.driver import SESSION, MetadataDriver, exchange
 from tests.sweeps import sweep
 
@@ -44,6 +45,31 @@ def test_only_the_share_moves_of_a_binding_that_comes_or_goes() -> None:
     assert 0.05 < len(moved) / len(KEYS) < 0.15
     hashed.unbind_last()
     assert _targets(hashed) == before
+
+
+def test_keys_keep_their_queues_through_second_bindings_deletions_and_a_restart() -> None:
+    driver = MetadataDriver()
+    driver.exchange("x", "x-consistent-hash")
+    for name, weight in (("a", "1"), ("b", "34"), ("c", "30")):
+        driver.queue(name)
+        driver.bind("x", name, weight)
+
+    def routes() -> list[list[str] | None]:
+        return [driver.route("x", key) for key in KEYS[:300]]
+
+    before = routes()
+    for weight, arguments in (("10", {}), ("1", {"other": "arguments"})):
+        driver.bind("x", "a", weight, arguments)
+        assert routes() != before
+        driver.unbind("x", "a", weight, arguments)
+        assert routes() == before
+    passing = driver.queue("passing")
+    driver.bind("x", "passing", "100")
+    assert ["passing"] in routes()
+    driver.one(commands.delete_queue(1, passing.uid))
+    assert routes() == before
+    driver.machine = restored(as_rows(driver.machine))
+    assert routes() == before
 
 
 def _queue_in_release_1_2(key: str, weights: list[int]) -> str:
