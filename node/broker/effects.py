@@ -35,7 +35,7 @@ class PendingSupply(IntEnum):
 
     NOTHING = 0
     COMING = 1  # the next entries assign more, whatever any client does
-    HELD = 2  # messages wait, but its window is full, the queue is paused, or others have read them ahead
+    HELD = 2  # messages wait, but its window is full, the queue is paused, or others hold them unsent
 
 
 Refusal = tuple[int, int, int, bool]
@@ -235,6 +235,8 @@ class Cancelled(NamedTuple):
 
 class Recall(NamedTuple):
     """The node of a consumer must return messages that were not sent: others could have them at once, or nobody may.
+
+    If the client has no credit for the rest of the consumer's window, the node closes that window.
 
     Args:
         consumer: id of the consumer on this node, or of the holder of a basic.get.

@@ -48,6 +48,7 @@ class Behaviour(IntEnum):
     Sessions have no default cap and can be evicted, and a will replaces no newer retained message. The metadata notes
     the routes that their authors could not have made into a topic exchange. The reply to a single message names every
     queue that has rejected it. Several shards can give queues away for their load at once.
+    Messages that wait for a busy client are recalled, and keep their turn of a rate.
     """
 
 
@@ -74,4 +75,5 @@ class Capability:
     ALL_REFUSALS = Behaviour.RELEASE_1_3  # the reply to a single message names each queue that is full
     MIGRATION_RELAYS = Behaviour.RELEASE_1_3  # a shovel can hand its messages to subscribers alone
     LONG_LISTS = Behaviour.RELEASE_1_3  # each node can compile a pattern that lists many words
+    UNSENT_REPORTS = Behaviour.RELEASE_1_3  # a group learns of messages that wait for a client's credit
     QUEUE_HOLDS = Behaviour.RELEASE_1_3  # a node tells the others which queues hold up their publishers

@@ -276,6 +276,20 @@ def _jobs_without_ids(rng: random.Random) -> Parts:
     return made + commands.enqueue_with(1, targets, len(records), records, options)
 
 
+def _busy_worker(rng: random.Random) -> Parts:
+    """A message waits for a consumer's client. It may go back, with its turn of the rate."""
+    uid = rng.randrange(9_000_000, 10_000_000)
+    made = commands.create_queue(
+        1, uid, QueueConfig(arguments=encode_table({"x-delivery-rate": "1/m"})).encode()
+    )
+    made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
+    made += commands.enqueue(
+        1, commands.pack_targets([uid]), 1, [pack_record("", "", BasicProperties(), b"")]
+    )
+    made += commands.report_unsent(uid, has_unsent=True)
+    return made + rng.choice(((), commands.resize_window(uid, 0) + commands.rewind(uid, 1)))
+
+
 def _commit(rng: random.Random) -> Parts:
     """A consumer of a new queue forwards a delivery that it may not hold, to a queue that may be full."""
     uid = rng.randrange(50_000, 60_000)
@@ -471,6 +485,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     ),
     (6, lambda rng: commands.set_read_ahead(rng.randint(1, CONSUMERS), rng.choice((0, 1, 3)))),
     (2, lambda rng: commands.resize_window(rng.randint(1, CONSUMERS), rng.choice((0, 2, 9)))),
+    (2, _busy_worker),
     (2, lambda rng: commands.detach(1, rng.randint(1, CONSUMERS))),
     (1, lambda rng: commands.close_session(1, rng.randint(1, 3))),
     (1, lambda rng: commands.purge(1, rng.choice(list(QUEUES)))),

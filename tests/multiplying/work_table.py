@@ -224,6 +224,7 @@ SHARD_ROWS = (
     ),
     Row(K.RESIZE, lambda _: commands.resize_window(FIRST, 5)),
     Row(K.SET_READ_AHEAD, lambda _: commands.set_read_ahead(FIRST, 5)),
+    Row(K.REPORT_UNSENT, lambda _: commands.report_unsent(FIRST, has_unsent=True), {"consumers": SCAN}),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, [(1, 2)])),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, _ALL), _RELEASE, "all"),
     Row(K.SETTLE_MANY, lambda _: commands.settle_many([FIRST, 1, 1, FIRST, 2, 2])),

@@ -31,6 +31,7 @@ from tests.sim.run import Report, Run
 from tests.sim.standby import disasters
 from tests.sim.standby.part import PlannedSwitch, Standby, WorkQueue
 from tests.sim.streams.part import Streams
+from tests.sim.workers import Workers
 
 MODES = ("safety", "liveness")
 EVENTS = 2_000
@@ -124,6 +125,14 @@ def limits(seed: int, mode: str = "safety") -> Run:
     return swarm.staged(seed, names | {"delivery limits"})
 
 
+def workers(seed: int, mode: str = "safety") -> Run:
+    run = Run(seed, mode, has_fixed_members=seed % 4 > 0)
+    run.is_upgraded, run.limits.actor_ms, run.limits.fault_ms = False, 20, max(run.limits.fault_ms, 300)
+    run.parts = [OneQueue(run), Workers(run, random.Random(f"workers of {seed}"))]
+    run.parts += [*([] if seed % 3 else [Moves(run)]), Play(run, ms=1_500, quiet_ms=500)]
+    return run
+
+
 def links(seed: int, mode: str = "safety") -> Run:
     rng = random.Random(f"links of {seed}")
     nodes, second = rng.choice(((3, 3), (3, 1), (3, 1), (3, 1), (4, 1), (1, 1)))
@@ -212,6 +221,7 @@ WORKLOADS: dict[str, Workload] = {
     ),
     "groups": _mix("the stream protocol: named publishers, and single active consumers", groups),
     "limits": _mix("delivery rates, limits and fairness, with the faults and operators of the swarm", limits),
+    "workers": _mix("workers share a prefetch among queues; every third seed moves these", workers),
     "links": _mix("a chain of shovels in two clusters", links),
     "republishing": _mix("workers publish their jobs again, through wait queues and links", republishing),
     "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),

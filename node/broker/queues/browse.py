@@ -240,6 +240,8 @@ def _assigned_at_ms(consumer: Consumer, delivery_id: int) -> int:
 def _first_read_ahead(consumer: Consumer) -> tuple[int, Run | None]:
     """Return the first delivery id of a consumer's read-ahead (its newest messages), and that message's run."""
     left = read_ahead_count([consumer])
+    if not left:
+        return consumer.next_id, None
     for chunk in reversed(consumer.chunks.values()):
         for run_id, run in reversed(chunk):
             if left <= run[COUNT]:

@@ -358,12 +358,12 @@ class Engine:
             queue.kind.take_back(queue, self, runs, failed=failed)
 
     def recall_read_ahead(self) -> None:
-        """Recall the read-ahead messages that other consumers could have at once."""
+        """Recall the unsent messages that other consumers could have at once."""
         for uid in self.starved_queues:
             if uid in self.queues and (queue := self.queues[uid]).kind.is_starved(queue):
-                self.effects.recall(
-                    queue.consumers.reading_ahead, needs_reply=bool(queue.consumers.pending_gets)
-                )
+                holders, takers = queue.consumers.to_recall()
+                self.effects.recall(holders, needs_reply=bool(queue.consumers.pending_gets))
+                self.effects.recall(takers, needs_reply=False)
         self.starved_queues = {}
 
     def _release_blocks(self, blocks: Iterable[bytes]) -> None:

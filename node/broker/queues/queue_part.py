@@ -58,6 +58,7 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
     CommandKind.DETACH: consuming.detach,
     CommandKind.RESIZE: consuming.resize_window,
     CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
+    CommandKind.REPORT_UNSENT: consuming.report_unsent,
     CommandKind.CLOSE_SESSION: consuming.close_session,
     CommandKind.SETTLE: acks.settle,
     CommandKind.SETTLE_MANY: acks.settle_many,

@@ -6,6 +6,9 @@ That node sets the size of the read-ahead: about as many messages as the client 
 Such a message was never sent, so it counts as ready. It is recalled when another consumer could have it at once
 (`Recall`), or when it has waited for too long. Then it is in the queue as if it had never left.
 
+A message within the window can wait too, if the client has spent its credit on other queues. The node then reports that
+the consumer `has_unsent`. Such a message counts as unacked, but it is recalled in the same way, in any kind of queue.
+
 Only a plain FIFO queue reads ahead. With priorities, a more urgent message may still arrive. A length limit counts
 ready messages and drops the oldest, so the group must know exactly which they are.
 """

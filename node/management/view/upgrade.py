@@ -11,6 +11,7 @@ CURES: Final = (
     "A different message under a known x-dedup-id is stored, not dropped, and ids last five minutes.",
     "The id of a unique job is free once a consumer has the job, so the job's own retry is stored.",
     "Dead letters wait if their target is missing or full, and stay dead letters when a link brings them.",
+    "A job that waits for a busy worker goes to an idle one at once.",
     "In a quorum queue, a message that has failed 20 times lets the others pass.",
     "An outage does not count towards x-expires, the expiry of an MQTT session or a consumer timeout.",
     "A persistent MQTT session keeps every acknowledged message, and the largest is ended to avert a disk alarm.",

@@ -70,7 +70,7 @@ class _RetryAfterCutover(Exception):
 def set_shared_prefetch(channel: ClientChannel, prefetch: int) -> None:
     """Set one limit for all consumers of the channel together. It applies at once. 0: there is none."""
     if channel.limit is None and prefetch:
-        channel.limit = SharedPrefetch(channel.consumers, channel.session.context.timers)
+        channel.limit = SharedPrefetch(channel.consumers, channel.session)
     if isinstance(channel.limit, SharedPrefetch) and channel.limit.prefetch != prefetch:
         channel.limit.set(prefetch)
 

@@ -3,6 +3,7 @@
 A group counts unsettled messages instead. So this node enforces the credit, and keeps the consumer's window at what the
 client holds plus its credit. Each resize ends the read-ahead. So the window grows at once, and shrinks only at a poll:
 a client that soon renews its credit costs the group nothing, and the window of one that does not is closed.
+It is closed at once if a message waits in it that another consumer could have; see `ClientConsumer.report_unsent`.
 
 A queue with limits or keys counts each message that it assigns, also one that the node returns unsent. There the window
 is exact: it begins closed, and shrinks before each settlement.
@@ -67,6 +68,7 @@ class ClientCredit:
         "_link",
         "_peak_window",
         "_session",
+        "credited_ms",
         "is_exact",
         "presettled",
         "timer_due_ms",
@@ -82,6 +84,7 @@ class ClientCredit:
         self._had_credit = False  # after the last flow or delivery
         self._drain_polls = 0
         self._awaits_drain_reply = False  # a round of the drain waits for the group
+        self.credited_ms = 0
         self.is_exact = False
         self.presettled: tuple[int, int] | None = None
         self.timer_due_ms = NEVER_MS
@@ -98,6 +101,13 @@ class ClientCredit:
         if not sendable:
             self._poll()
         return sendable
+
+    @property
+    def is_exhausted(self) -> bool:
+        return not self._link.sendable
+
+    def suspend_window(self, consumer: ClientConsumer, /) -> None:
+        consumer.close_window()
 
     def start(self, consumer: ClientConsumer) -> None:
         self._consumer, self._had_credit = consumer, True
@@ -126,6 +136,8 @@ class ClientCredit:
         """More or less of the credit is `sendable`."""
         if (consumer := self._live_consumer()) is None:
             return
+        if self._link.sendable:
+            self.credited_ms = self._session.node.clock.now_ms
         self._widen_window(consumer)
         if consumer.read_ahead.count:
             consumer.flush()
@@ -168,6 +180,8 @@ class ClientCredit:
         """It follows `settled`, so no more can be sent. A transaction has settled without `before_settling`."""
         if self.is_exact:
             self.before_settling(0)
+        if (consumer := self._live_consumer()) is not None:
+            consumer.report_unsent()
 
     def on_timer(self, _now_ms: int) -> None:
         if (consumer := self._live_consumer()) is None:

@@ -21,6 +21,7 @@ from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
 from node.broker.queues.commands.consuming import UNPORTIONED_MAX
+from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
@@ -43,6 +44,8 @@ REWOUND_MESSAGES_MAX = 4_000
 
 The group might need several entries to assign a larger one again. Meanwhile, a length limit would drop messages.
 """
+QUICK_CREDIT_MS = 25
+"""A client that has given credit so lately gets as long to take a waiting message. A recall would not be faster."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
@@ -54,9 +57,7 @@ class State(Enum):
     """
 
     ACTIVE = auto()
-    NO_CREDIT = (
-        auto()
-    )  # its window in the group is closed: it has long lacked `SharedCredit`, or is a `LocalReader`
+    NO_CREDIT = auto()  # its window in the group is closed: it lacks `SharedCredit`, or is a `LocalReader`
     ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
 
 
@@ -86,7 +87,18 @@ class SharedCredit(Protocol):
     @property
     def prefetch(self) -> int: ...
 
+    @property
+    def is_exhausted(self) -> bool:
+        """Whether nothing can be sent until the client gives credit."""
+
+    @property
+    def credited_ms(self) -> int:
+        """When the client last gave credit."""
+
     def sent(self, consumer: int, count: int, /) -> None: ...
+
+    def suspend_window(self, consumer: ClientConsumer, /) -> None:
+        """Close the window of a consumer, and open it when there is credit."""
 
 
 class BufferedGetter(Protocol):
@@ -192,6 +204,7 @@ class Consumers:
         due_at_tick: those that become due with a tick.
         assigned_since_tick: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
+        unreported: consumers whose quick clients may yet take their messages: the id after these, and since when.
         waiting: consumers that may have read ahead.
     """
 
@@ -211,6 +224,7 @@ class Consumers:
         "output_budget",
         "stalled",
         "stopwatch",
+        "unreported",
         "waiting",
     )  # fmt: skip
 
@@ -240,6 +254,7 @@ class Consumers:
         self.due_at_tick: dict[ClientConsumer, None] = {}
         self.assigned_since_tick: dict[ClientConsumer, None] = {}
         self.getters: dict[int, BufferedGetter] = {}
+        self.unreported: dict[ClientConsumer, tuple[int, int]] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
     @property
@@ -247,6 +262,7 @@ class Consumers:
         """Whether `tick` has anything to do."""
         return bool(
             self.waiting
+            or self.unreported
             or self.blocked
             or self.getters
             or self.awaiting
@@ -260,6 +276,9 @@ class Consumers:
         for consumer in list(self.waiting):
             if not consumer.read_ahead.count or consumer.read_ahead.is_stale(now_ms):
                 consumer.return_read_ahead()
+        for consumer in list(self.unreported):
+            if not consumer.report_unsent():
+                self.unreported.pop(consumer, None)
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
         for group in list(self.ack_batcher.by_group):
@@ -291,6 +310,8 @@ class Consumers:
         consumer = self.by_id.get(consumer_id) or self.getters.get(consumer_id)
         if is_all and isinstance(consumer, ClientConsumer):
             consumer.may_be_scheduled, self.blocked[consumer] = True, None
+        if isinstance(consumer, ClientConsumer) and consumer.yield_window(is_wanted=not needs_reply):
+            return
         if consumer is not None:
             consumer.return_read_ahead(needs_reply=needs_reply, is_all=is_all)
         elif needs_reply:  # the consumer has gone, so there is nothing to return
@@ -312,6 +333,7 @@ class ClientConsumer:
     Attributes:
         unacked: number of messages that were sent to the client and that it has not settled.
         read_ahead: messages that are assigned to the consumer and not sent yet.
+        has_unsent: as last submitted to the group; see `report_unsent`.
         is_ordered: see `Deliver`.
         may_be_scheduled: its queue has had limits or keys, or may have got them. Only then are `settings` looked up.
         cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
@@ -331,6 +353,7 @@ class ClientConsumer:
         "cap",
         "depth",
         "group",
+        "has_unsent",
         "head",
         "id",
         "is_ordered",
@@ -382,7 +405,7 @@ class ClientConsumer:
         self._runs = 0  # it held no more at the last `take_run_growth`
         self._joined_runs = 0  # its read-ahead has at most so many more runs than slices
         self.unacked = 0
-        self.is_ordered = self.may_be_scheduled = False
+        self.is_ordered = self.may_be_scheduled = self.has_unsent = False
         self.read_ahead = ReadAheadBuffer()
         self.progress = AckProgress(consumers.stopwatch)
         self.depth = 0  # of the read-ahead, as last submitted to the group
@@ -419,9 +442,14 @@ class ClientConsumer:
 
     @property
     def has_rate_limit(self) -> bool:
-        """Then a message that goes back unsent has used up its turn."""
+        """Then a message that goes back unsent has used up its turn, unless the window closes; see `may_yield`."""
         settings = self.settings
         return bool(settings.delivery_rate or settings.key_delivery_rate)
+
+    @property
+    def may_yield(self) -> bool:
+        """Whether other consumers may have its unsent messages. Under the rate of a key, they would lose their turn."""
+        return not (self.reads_stream or (self.may_be_scheduled and self.settings.key_delivery_rate))
 
     @property
     def capped_window(self) -> int:
@@ -509,7 +537,7 @@ class ClientConsumer:
     def flush(self, count_max: int = UNLIMITED) -> bool:  # noqa: C901 - the hot path
         """Write waiting messages, as far as the socket and the credit allow. Returns whether any was written.
 
-        Under a shared prefetch, `count_max` is this consumer's share of the credit. A stream's filter sets it too.
+        `count_max` is this consumer's share of a `SharedCredit`, or is set by a stream's filter.
         """
         if (writer := self.writer) is None:
             return False
@@ -568,8 +596,8 @@ class ClientConsumer:
             self.progress.sent(self.uid, piece, self.unacked - held, due_ms, now_ms, waits)
         if credit > 0 and buffer.count:
             self._stall(session)
-        elif session.stalled:
-            session.stalled.pop(self.id, None)
+        elif session.stalled or limit is not None:
+            self._rest(session, limit)
         return has_sent
 
     def _write_joined(self, writer: DeliveryWriter, first: Slice, credit: int) -> tuple[Slice, int] | None:
@@ -693,6 +721,7 @@ class ClientConsumer:
     def rewound(self) -> None:
         """Count a rewind that the group has applied. After the last one, assigned messages count again."""
         self._pending_rewinds -= 1
+        self.report_unsent()
 
     def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
         """Return the read-ahead to the queue: others could have these messages, or the client is slow.
@@ -711,6 +740,7 @@ class ClientConsumer:
         """Make the command that returns all but `kept` unsent messages, and all that are in flight to this node."""
         self.depth = self._low_water = 0
         self._pending_rewinds += 1
+        self._consumers.unreported.pop(self, None)
         return commands.rewind(self.id, self.read_ahead.keep(kept))
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
@@ -721,9 +751,82 @@ class ClientConsumer:
         return before + change + self._rewind(kept)
 
     def _submit(self, command: commands.Parts) -> None:
-        """Submit a command behind all batched acks, so that the group knows the client's credit."""
+        """Submit a resize or a rewind behind all batched acks, so that the group knows the client's credit."""
         self._consumers.submit_settlements(self.group)
         self._consumers.node.submit(self.group, command)
+        self.has_unsent = False
+        self.report_unsent()
+
+    # Messages that wait for `SharedCredit`
+
+    def report_unsent(self) -> bool:
+        """Tell the group if messages within the window wait for the client's credit, so that it can recall them.
+
+        One report lasts for a whole backlog. So a client whose queues all have work costs its groups nothing.
+
+        Returns whether the report is put off, because the client is quick.
+        """
+        buffer = self.read_ahead
+        if (
+            self.has_unsent
+            or not buffer.count
+            or self._pending_rewinds
+            or not (limit := self._blocking_limit())
+        ):
+            return False
+        node, unreported = self._consumers.node, self._consumers.unreported
+        now_ms = node.clock.now_ms
+        if now_ms < limit.credited_ms + QUICK_CREDIT_MS:
+            end_id, since_ms = unreported.get(self, (0, 0))
+            if end_id <= buffer.next_id:
+                unreported[self] = buffer.end_id, now_ms
+                return True
+            if now_ms < since_ms + QUICK_CREDIT_MS:
+                return True
+        if node.has_version(self.group, Capability.UNSENT_REPORTS):
+            self.has_unsent = True
+            node.submit(self.group, commands.report_unsent(self.id, has_unsent=True))
+        return False
+
+    def withdraw_report(self, *, is_deferred: bool = False) -> None:
+        if self.has_unsent:
+            self.has_unsent = False
+            command = commands.report_unsent(self.id, has_unsent=False)
+            self._consumers.node.submit(self.group, command, is_deferred=is_deferred)
+
+    def yield_window(self, *, is_wanted: bool) -> bool:
+        """Answer a `Recall`. True: its client is busy, so the window is closed, and all unsent messages go back.
+
+        `is_wanted`: by another consumer. To a purge or a basic.get, the messages within a window are unacked.
+        """
+        limit = self._blocking_limit() if is_wanted else None
+        is_overdue = self.has_unsent and self.read_ahead.count
+        if limit and (is_overdue or self._consumers.node.clock.now_ms >= limit.credited_ms + QUICK_CREDIT_MS):
+            limit.suspend_window(self)
+            return True
+        self.withdraw_report()
+        if self.read_ahead.count:  # the next tick reports these again
+            self._consumers.unreported.setdefault(self, (0, 0))
+        return False
+
+    def _rest(self, session: ClientConnection, limit: SharedCredit | None) -> None:
+        """It has written all that the credit allows."""
+        if session.stalled:
+            session.stalled.pop(self.id, None)
+        if limit is None:
+            return
+        if not self.has_unsent:
+            self.report_unsent()
+        elif not self.read_ahead.count and not limit.is_exhausted:
+            self.withdraw_report(is_deferred=True)
+
+    def _blocking_limit(self) -> SharedCredit | None:
+        """That of its client, if it leaves no credit for the rest of the window."""
+        writer = self.writer
+        if 0 < self.window <= self.unacked or self.state is not ACTIVE or writer is None:
+            return None
+        limit = writer.limit
+        return limit if limit is not None and limit.is_exhausted and self.may_yield else None
 
     # The window
 
@@ -765,13 +868,8 @@ class ClientConsumer:
         if is_changed:
             self._submit(commands.resize_window(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
 
-    def suspend_window(self) -> None:
-        """Return all unsent messages, and get no new ones until `resize`."""
-        self._transition("run_out")
-        self._submit_window(self.unacked)
-
     def close_window(self) -> None:
-        """Like `suspend_window`, for a client whose acks give it no credit."""
+        """Return all unsent messages, and get no new ones until `resize`."""
         if self.state is ACTIVE:
             self._transition("run_out")
             self._submit(self._with_rewind(commands.resize_window(self.id, 0), 0))
@@ -812,6 +910,7 @@ class ClientConsumer:
     def forget_pending_commands(self) -> None:
         """Its last commands may have come after the seal of its empty queue, so no rewind will be answered."""
         self.depth = self._low_water = self._batched_acks = self._pending_rewinds = 0
+        self.has_unsent = False
 
     # The end
 
@@ -819,6 +918,7 @@ class ClientConsumer:
         """Send no more messages to this consumer. The group still knows which messages it holds."""
         self._consumers.by_id.pop(self.id, None)
         self._consumers.waiting.pop(self, None)
+        self._consumers.unreported.pop(self, None)
         self.suspend()
         self._transition("end")
 

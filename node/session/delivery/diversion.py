@@ -69,6 +69,7 @@ class Diversion:
     def end_read_ahead(self) -> None:
         """A basic.get on another node may wait for it, and a recall would get no answer."""
         for consumer in self._consumers:
+            consumer.withdraw_report()
             if consumer.depth:
                 consumer.return_read_ahead(needs_reply=True)
 

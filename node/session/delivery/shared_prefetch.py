@@ -1,4 +1,4 @@
-"""One prefetch for several consumers of a client together (basic.qos with global=true). They take turns for credit.
+"""One prefetch for several consumers of a client together (basic.qos with global=true). See `CreditTurns`.
 
 A consumer may have a prefetch of its own as well. Then the smaller credit counts.
 """
@@ -6,9 +6,11 @@ A consumer may have a prefetch of its own as well. Then the smaller credit count
 from collections.abc import Mapping
 from typing import Final
 
+from node.broker.queues import commands
 from node.limits import NEVER_MS
-from node.session.clients.timers import Timers
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer, window_of
+from node.session.clients.client import ClientSession
+from node.session.delivery.consumer import ACTIVE, UNLIMITED, ClientConsumer, window_of
+from node.session.delivery.credit_turns import CreditTurns
 
 POLL_MS: Final = 1000
 """While a client holds as many messages as it may, its waiting messages are checked after each such time."""
@@ -27,22 +29,20 @@ class SharedPrefetch:
     __slots__ = (
         "_consumers",
         "_next_ids_at_last_poll",
-        "_round_robin_index",
         "_timers",
+        "_turns",
         "_unacked_by_consumer",
-        "_without_credit",
         "credit",
         "prefetch",
         "timer_due_ms",
     )  # fmt: skip
 
-    def __init__(self, consumers: Mapping[str, ClientConsumer], timers: Timers) -> None:
+    def __init__(self, consumers: Mapping[str, ClientConsumer], session: ClientSession) -> None:
         self._consumers = consumers
-        self._timers = timers
+        self._timers = session.context.timers
+        self._turns = CreditTurns(session.context.requests, session)
         self._unacked_by_consumer = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
-        self._round_robin_index = 0  # which consumer is served next
         self._next_ids_at_last_poll: dict[int, int] = {}  # consumer -> its next delivery id at the last check
-        self._without_credit: list[ClientConsumer] = []  # they get no messages while there is no credit
         self.prefetch, self.credit = 0, UNLIMITED - sum(self._unacked_by_consumer.values())
         self.timer_due_ms = NEVER_MS
 
@@ -67,40 +67,39 @@ class SharedPrefetch:
         """Change the limit. It counts for the client at once, and for the groups with their next entry."""
         self.credit += (prefetch or UNLIMITED) - (self.prefetch or UNLIMITED)
         self.prefetch = prefetch
-        self._without_credit.clear()
         for consumer in self._consumers.values():
-            if not consumer.no_ack:
-                self._resize(consumer)
+            if consumer.state is ACTIVE:
+                self.resume_window(consumer)
         self.flush()
         if self.credit <= 0:
             self._set_timer()
 
     def flush(self) -> None:
-        """Share the credit among the consumers that wait for it. They take turns."""
-        if self._without_credit and self.credit > 0:
-            without_credit, self._without_credit = self._without_credit, []
-            for consumer in without_credit:
-                self._resize(consumer)
-        consumers = list(self._consumers.values())
-        start = self._round_robin_index % len(consumers) if consumers else 0
-        order = [*range(start, len(consumers)), *range(start)]
-        waiting = [number for number in order if consumers[number].read_ahead.count]
-        while waiting and self.credit > 0:
-            share = -(-self.credit // len(waiting))
-            served = []
-            for number in waiting:
-                consumer = consumers[number]
-                if consumer.flush(share):
-                    self._round_robin_index = number + 1
-                    if consumer.read_ahead.count:
-                        served.append(number)
-            waiting = served
+        self._turns.share(self, list(self._consumers.values()))
+
+    @property
+    def is_exhausted(self) -> bool:
+        return self._turns.is_exhausted(self)
+
+    @property
+    def credited_ms(self) -> int:
+        return self._turns.credited_ms
+
+    def reserve(self, count: int) -> None:
+        self.credit -= count
+
+    def suspend_window(self, consumer: ClientConsumer) -> None:
+        self._turns.suspend_window(consumer)
+
+    def resume_window(self, consumer: ClientConsumer) -> None:
+        window = commands.NO_ACK_WINDOW if consumer.no_ack else window_of(consumer.prefetch, self.prefetch)
+        consumer.resize(window)
 
     def on_timer(self, _now_ms: int) -> None:
         """Called once a second while there is no credit: return messages that have waited since the last call.
 
-        The client is busy for long, and others may take these messages. Under a rate a message stays, because it has
-        used up its turn: a client that is nearly always busy would never get one.
+        The client is busy for long. No other consumer is idle, or the group would have recalled these messages, but
+        the others are overtaking them with later ones. Under a rate a message stays, because it has had its turn.
         """
         next_ids, self._next_ids_at_last_poll = self._next_ids_at_last_poll, {}
         if self.credit > 0:
@@ -111,14 +110,10 @@ class SharedPrefetch:
             if next_ids.get(consumer.id) == consumer.read_ahead.next_id and not (
                 consumer.may_be_scheduled and consumer.has_rate_limit
             ):
-                consumer.suspend_window()
-                self._without_credit.append(consumer)
+                self.suspend_window(consumer)
             else:
                 self._next_ids_at_last_poll[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()
-
-    def _resize(self, consumer: ClientConsumer) -> None:
-        consumer.resize(window_of(consumer.prefetch, self.prefetch))
 
     def _set_timer(self) -> None:
         self._timers.after(POLL_MS, self)

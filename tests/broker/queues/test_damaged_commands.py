@@ -164,6 +164,7 @@ VALID = [
     unless_refused(()),
     commands.settle_many([1, 1, 1, 2, 1, 3]),
     note_retirement(REQUEST_ID, 1, is_cleared=False),
+    commands.report_unsent(1, has_unsent=True),
 ]
 INTEGERS = [0, 1, 2, 7, 8, 9, 0xFFFF, 1 << 31, (1 << 32) - 1, 1 << 63, (1 << 64) - 1]
 

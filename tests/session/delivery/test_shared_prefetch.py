@@ -1,8 +1,13 @@
 """basic.qos: a limit for each consumer and one for the channel, and what they mean together."""
 
+from typing import Any
+
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
+from node.session.delivery.consumer import QUICK_CREDIT_MS
+from node.session.delivery.credit_turns import RESERVED_MS_MAX
+from node.session.delivery.shared_prefetch import POLL_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 
@@ -198,21 +203,19 @@ def test_channel_credit_is_free_again(end: str) -> None:
     assert _bodies(client)[:1] == [b"b"]
 
 
-def test_what_waits_for_credit_for_long_goes_to_others() -> None:
+def test_what_waits_for_credit_goes_to_an_idle_consumer_at_once() -> None:
     """A client that is busy for an hour with one message keeps no other for that time."""
     broker = Loopback()
     client = _opened(broker, "a", "b")
     _qos(client, 1, is_global=True)
     client.send(1, m.BasicConsume(queue="a"), m.BasicConsume(queue="b"))
     publisher = _opened(broker)
+    broker.tick(QUICK_CREDIT_MS)
     publisher.publish("a", b"long")
     publisher.publish("b", b"waits")
     assert _bodies(client) == [b"long"]
     other = _opened(broker)
     other.send(1, m.BasicConsume(queue="b", consumer_tag="o"))
-    assert _bodies(other) == []
-    broker.tick(1000)
-    broker.tick(1000)
     assert _bodies(other) == [b"waits"]
     publisher.publish("b", b"next")
     assert _bodies(other) == [b"next"]
@@ -220,6 +223,85 @@ def test_what_waits_for_credit_for_long_goes_to_others() -> None:
     publisher.publish("b", b"last")
     client.send(1, m.BasicAck(1))
     assert _bodies(client) == [b"last"]
+
+
+def _busy(broker: Loopback, arguments: dict[str, object] | None = None, /, **consume: Any) -> Client:
+    """It works on a message of queue a, and one of queue b waits for it."""
+    client = _opened(broker, "a")
+    client.call(m.QueueDeclare(queue="b", durable=True, arguments=arguments or {}), m.QueueDeclareOk)
+    _qos(client, 1, is_global=True)
+    client.send(1, m.BasicConsume(queue="a"), m.BasicConsume(queue="b", **consume))
+    broker.tick(QUICK_CREDIT_MS)
+    client.publish("a", b"long")
+    client.publish("b", b"waits")
+    assert _bodies(client) == [b"long"]
+    return client
+
+
+@pytest.mark.parametrize(
+    ("arguments", "consume"),
+    [
+        ({"x-delivery-rate": "1/h"}, {}),
+        ({"x-message-deduplication": True}, {}),
+        ({}, {"no_ack": True}),
+        ({}, {"arguments": {"x-priority": 9}}),
+    ],
+    ids=["it keeps its turn of a rate", "unique", "no acks", "preferred consumer"],
+)
+def test_idle_consumer_takes_over(arguments: dict[str, object], consume: dict[str, object]) -> None:
+    broker = Loopback()
+    _busy(broker, arguments, **consume)
+    other = _opened(broker)
+    other.send(1, m.BasicConsume(queue="b"))
+    assert [(item.body, item.method.redelivered) for item in other.take() if item.body] == [(b"waits", False)]
+
+
+def test_basic_get_does_not_wait_for_a_busy_client() -> None:
+    broker = Loopback()
+    client = _busy(broker)
+    _opened(broker).call(m.BasicGet(queue="b"), m.BasicGetEmpty)
+    other = _opened(broker)
+    other.send(1, m.BasicConsume(queue="b"))
+    broker.tick(QUICK_CREDIT_MS)
+    assert (_bodies(other), _bodies(client)) == ([b"waits"], [])
+
+
+def test_busy_single_active_consumer_keeps_its_messages_and_their_order() -> None:
+    broker = Loopback()
+    client = _busy(broker, {"x-single-active-consumer": True})
+    other = _opened(broker)
+    other.send(1, m.BasicConsume(queue="b"))
+    other.publish("b", b"next")
+    client.send(1, m.BasicAck(1))
+    client.send(1, m.BasicAck(2))
+    assert (_bodies(client), _bodies(other)) == ([b"waits", b"next"], [])
+
+
+def test_what_others_overtake_for_long_goes_back() -> None:
+    broker = Loopback()
+    _busy(broker).publish("b", *_numbers(9))
+    other = _opened(broker)
+    _qos(other, 1, is_global=False)
+    other.send(1, m.BasicConsume(queue="b"))
+    for _ in range(2):
+        broker.tick(POLL_MS + 50)
+    other.send(1, m.BasicAck(1))
+    assert _bodies(other) == [b"0", b"waits"]
+
+
+def test_silent_shard_holds_up_the_other_queues_only_for_a_moment() -> None:
+    broker = Loopback()
+    client = _opened(broker, "a", "bb")
+    _qos(client, 1, is_global=True)
+    client.send(1, m.BasicConsume(queue="a"), m.BasicConsume(queue="bb"))
+    broker.tick(QUICK_CREDIT_MS)
+    client.publish("a", b"long", b"next")
+    client.publish("bb", b"taken")
+    _opened(broker).send(1, m.BasicConsume(queue="bb"))
+    broker.held[broker.place("/", "bb")] = None
+    client.send(1, m.BasicAck(1))
+    broker.tick(RESERVED_MS_MAX)
+    assert _bodies(client) == [b"long", b"next"]
 
 
 def test_what_waits_for_credit_stays_while_the_client_goes_on() -> None:
@@ -234,7 +316,7 @@ def test_what_waits_for_credit_stays_while_the_client_goes_on() -> None:
     for tag in range(1, 10):
         broker.tick(400)
         client.send(1, m.BasicAck(tag))
-    assert broker.submitted - before == 9
+    assert broker.submitted - before == 9 + 2  # the acks, and one report for each queue
     assert len(_bodies(client)) == 10
 
 

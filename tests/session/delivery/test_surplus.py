@@ -56,10 +56,8 @@ def test_busy_worker_leaves_the_limit_to_an_idle_one() -> None:
     busy_worker(broker, {"x-max-unacked": 5})
     idle = broker.connect().login().open()
     idle.send(1, m.BasicConsume(queue="jobs"))
-    wait(broker, 2 * TICK_MS)
-    assert len(bodies(idle)) == 4
-    wait(broker, 2_000)
-    assert len(bodies(idle)) == 1
+    wait(broker, TICK_MS)
+    assert len(bodies(idle)) == 5
 
 
 def test_quiet_key_does_not_wait_for_a_second_prefetch() -> None:

@@ -18,6 +18,7 @@ from node.broker.argument_tables import decode_table
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering import key_order
+from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state import runs
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
@@ -54,6 +55,7 @@ class Assignments:
                 (QueueMachine, "apply_in_steps", self._apply),
                 (Consumer, "hold", self._hold),
                 (Consumer, "hold_all", self._hold),
+                (Limits, "refund", self._refund),
                 (reconfigure, "change", self._change),
             ):
                 call = partial(wrapper, getattr(owner, name))
@@ -122,6 +124,13 @@ class Assignments:
         original(*values)
         if self._applying is not None:
             self._note_rules(self._queue_in(self._applying[1]), self._applying[2])
+
+    def _refund(self, original: Any, limits: Limits) -> None:
+        original(limits)
+        if self._applying is not None:
+            queue = self._queue_in(self._applying[1])
+            if queue is not None and getattr(queue.kind, "limits", None) is limits:
+                self._applying[2].append(self._checks.refund)
 
     def _hold(self, original: Any, consumer: Consumer, given: runs.Run | list[runs.Run]) -> Any:
         applying, self._applying = self._applying, None  # `hold_all` calls `hold`

@@ -213,6 +213,11 @@ class LimitChecks:
             each.take(bucket, interval_ms)
         self._owed.full_ms[bucket] = min(self._owed.full_ms[bucket], self._empty_until_ms(bucket))
 
+    def refund(self) -> None:
+        """A message has come back unsent from a busy client, and keeps its turn."""
+        for each in (self._by_log, self._in_truth):
+            each.full_ms[WHOLE_QUEUE] = each.full_ms.get(WHOLE_QUEUE, 0) - self.rules.interval_ms
+
     def check_idle(self, contents: Contents) -> None:
         """An entry has left a consumer with credit. So a limit must hold back each ready message."""
         rules = self.rules

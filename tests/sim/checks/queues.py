@@ -293,7 +293,7 @@ def _rules(who: str, queue: Queue) -> None:
     loaded = {
         key
         for key, taker in queue.consumers.by_key.items()
-        if taker.read_ahead and taker.unacked > taker.window
+        if taker.has_unsent or (taker.read_ahead and taker.unacked > taker.window)
     }
     if loaded != queue.consumers.reading_ahead.keys():
         raise Violation("loaded", f"{who}: {sorted(queue.consumers.reading_ahead)}, not {sorted(loaded)}")

@@ -28,6 +28,8 @@ IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED
 """Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
 SETTLES_ON_SEND_BIT = 1 << 63
 """One more flag, in the window."""
+HAS_UNSENT_BIT = 1 << 63
+"""And one in the read-ahead."""
 READ_AHEAD_STRUCT = struct.Struct(">QQQ")  # read-ahead, purged, request id
 LINK_STRUCT = struct.Struct(">QI")  # key, bytes of the sequences that follow
 NAMED_READER_HEAD = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
@@ -125,9 +127,10 @@ def _consumer_value(consumer: Consumer) -> bytes:
         | consumer.is_dated * WANTS_TIMESTAMPS
     )
     ahead = b""
-    if consumer.read_ahead or consumer.purged or consumer.request_id:
+    read_ahead = consumer.read_ahead | consumer.has_unsent * HAS_UNSENT_BIT
+    if read_ahead or consumer.purged or consumer.request_id:
         flags |= HAS_READ_AHEAD
-        ahead = READ_AHEAD_STRUCT.pack(consumer.read_ahead, consumer.purged, consumer.request_id)
+        ahead = READ_AHEAD_STRUCT.pack(read_ahead, consumer.purged, consumer.request_id)
     link = b""
     if consumer.link:
         flags |= HAS_LINK
@@ -168,7 +171,8 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     consumer.number, consumer.next_id = order, next_id
     at = CONSUMER_VALUE.size
     if flags & HAS_READ_AHEAD:
-        consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD_STRUCT.unpack_from(value, at)
+        read_ahead, consumer.purged, consumer.request_id = READ_AHEAD_STRUCT.unpack_from(value, at)
+        consumer.has_unsent, consumer.read_ahead = read_ahead >= HAS_UNSENT_BIT, read_ahead % HAS_UNSENT_BIT
         at += READ_AHEAD_STRUCT.size
     if flags & HAS_LINK:
         consumer.link, size_bytes = LINK_STRUCT.unpack_from(value, at)

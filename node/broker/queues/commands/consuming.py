@@ -113,6 +113,14 @@ def set_read_ahead(consumer: int, count: int) -> Parts:
     return frame(CommandKind.SET_READ_AHEAD, U64_PAIR.pack(consumer, count))
 
 
+def report_unsent(consumer: int, *, has_unsent: bool) -> Parts:
+    """Say whether messages within a consumer's window wait for its client's credit (`Behaviour.RELEASE_1_3`).
+
+    They are recalled when another consumer could have them. A resize or a rewind ends the report.
+    """
+    return frame(CommandKind.REPORT_UNSENT, U64_PAIR.pack(consumer, has_unsent))
+
+
 def close_session(request_id: int, session: int) -> Parts:
     """End a session. Its consumers go, and the messages that they hold are ready again. The reply is None."""
     return frame(CommandKind.CLOSE_SESSION, U64_PAIR.pack(request_id, session))

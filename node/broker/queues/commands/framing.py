@@ -124,6 +124,7 @@ class CommandKind(IntEnum):
     TAKE_EVICTION_TURN = 95
     EVICT = 96
     SKIP_NUMBERS = 97
+    REPORT_UNSENT = 98
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -149,6 +150,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.DROP_ALL_SOURCES,
         CommandKind.BACKFILL,
         CommandKind.SET_READ_AHEAD,
+        CommandKind.REPORT_UNSENT,
         CommandKind.FORGET_RELEASED,
         CommandKind.WILLS_DONE,
         CommandKind.DROP_VHOST,
@@ -245,7 +247,7 @@ def decode_u64_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     - purge, probe: (request_id, uid); detach: (request_id, consumer); close_session: (request_id, session)
     - answer: (request_id, value)
     - resize: (consumer, window); set_read_ahead: (consumer, count); vouch: (origin, newcomer)
-    - release_link: (uid, link)
+    - release_link: (uid, link); report_unsent: (consumer, has_unsent)
     """
     if end - body != U64_PAIR.size:
         raise MalformedCommand

@@ -242,8 +242,9 @@ class FifoKind(ReplayableKind):
 
 
 def _purge_read_ahead(queue: Queue, consumer: Consumer) -> None:
-    consumer.purged = consumer.next_id - 1
-    queue.consumers.dirty[consumer.key] = None
+    if read_ahead_count([consumer]):
+        consumer.purged = consumer.next_id - 1
+        queue.consumers.dirty[consumer.key] = None
 
 
 def _requeue(queue: Queue, engine: Engine, runs: list[Run], *, failed: bool, due_ms: int = 0) -> None:

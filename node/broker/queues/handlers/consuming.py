@@ -114,6 +114,16 @@ def set_read_ahead(engine: Engine, meta: ApplyContext, data: bytes, body: int, e
         engine.changed(queue)
 
 
+def report_unsent(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    number, has_unsent = decode_u64_pair(data, body, end)
+    consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
+    if consumer is None or queue is None or engine.version < Behaviour.RELEASE_1_3:
+        return
+    if consumer.attached and queue.kind.HAS_COMPETING_CONSUMERS:
+        queue.consumers.set_unsent(consumer, has_unsent=has_unsent > 0)
+        engine.changed(queue)
+
+
 def detach(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, number = decode_u64_pair(data, body, end)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))

@@ -109,15 +109,18 @@ def tick(_engine: Engine, _meta: ApplyContext, _data: bytes, _body: int, _end: i
 def pending_supply_of(engine: Engine, key: ConsumerKey) -> PendingSupply:
     """Whether a queue has more messages for one of its consumers. A drain of AMQP 1.0 ends when it has none."""
     consumer, queue = engine.consumers.by_key.get(key, (None, None))
-    if consumer is None or queue is None or not _has_messages_for(consumer, queue):
+    if consumer is None or queue is None or not _is_served(consumer, queue):
+        return PendingSupply.NOTHING
+    if any(each.has_unsent and each is not consumer for each in queue.consumers.reading_ahead.values()):
+        return PendingSupply.HELD
+    if not queue.kind.has_more_for(queue, consumer):
         return PendingSupply.NOTHING
     if not (consumer.has_credit or consumer.has_read_ahead_credit):
         return PendingSupply.HELD
     return PendingSupply.COMING if queue.uid in engine.unfinished else queue.kind.pending
 
 
-def _has_messages_for(consumer: Consumer, queue: Queue) -> bool:
+def _is_served(consumer: Consumer, queue: Queue) -> bool:
     active = queue.consumers.active
     is_passive = active is not None and active is not consumer and active.attached
-    is_served = consumer.attached and not (is_passive or consumer.is_standby)
-    return is_served and queue.kind.has_more_for(queue, consumer)
+    return consumer.attached and not (is_passive or consumer.is_standby)

@@ -6,6 +6,7 @@ from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow
 from node.broker.queue_arguments import Settings
+from node.broker.queues.commands.consuming import UNSENT, ReturnAs
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.fifo.kind import FifoKind
@@ -53,7 +54,13 @@ class KeyedKind(FifoKind):
             self.limits.buckets.evicted_count = 0
         self.order.refresh(queue)
         dispatch.serve(queue, self, engine)
+        if queue.consumers.reading_ahead and engine.version >= Behaviour.RELEASE_1_3:
+            engine.starved_queues[queue.uid] = None
         return True
+
+    def is_starved(self, queue: Queue) -> bool:
+        """Whatever is ready, credit that the dispatch has left is of use only for a message that comes back."""
+        return bool(queue.consumers.with_credit) and not self.is_unfinished(queue)
 
     def finish(self, queue: Queue) -> bool:
         if not self.order.busy:  # an empty queue may move, and must have no rows of its order
@@ -108,6 +115,21 @@ class KeyedKind(FifoKind):
     def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
         super().settle(queue, engine, consumer, ranges)
         return True
+
+    def requeue(
+        self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, how: ReturnAs, *, due_ms: int
+    ) -> None:
+        """A message that leaves a busy client keeps its turn of the rate, as it would if it waited there."""
+        held = consumer.unacked
+        super().requeue(queue, engine, consumer, ranges, how, due_ms=due_ms)
+        is_closed = consumer.attached and not consumer.window
+        if (
+            how is UNSENT
+            and is_closed
+            and consumer.unacked < held
+            and engine.version >= Behaviour.RELEASE_1_3
+        ):
+            self.limits.refund()
 
     def on_released(self, runs: list[Run]) -> None:
         self.order.unlock(runs)

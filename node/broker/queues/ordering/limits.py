@@ -147,6 +147,11 @@ class Limits:
         if self.rate:
             self.state = self.rate.after(self.state, count, self.now_ns)
 
+    def refund(self) -> None:
+        """Undo the `charge` of one message."""
+        if self.rate:
+            self.state = max(self.state - self.rate.interval_ns, 0)
+
     def charge_key(self, key: int) -> None:
         if self.key_rate:
             self.buckets.set(key, self.key_rate.after(self.buckets.states.get(key, 0), 1, self.now_ns))

@@ -74,6 +74,7 @@ class Consumer(CountedByOwner):
     has_credit: bool = False  # it is in `ConsumerSet.with_credit`
     read_ahead: int = 0  # how many messages it may be assigned beyond `window`
     has_read_ahead_credit: bool = False  # it is in `ConsumerSet.with_read_ahead_credit`
+    has_unsent: bool = False  # its node has reported that messages within `window` wait for the client
     purged: int = 0  # a purge drops the messages up to this delivery id, if they come back unsent
     request_id: int = 0  # of a basic.get that waits for the read-ahead of others; 0: none waits
     link: int = 0  # the key of the link that consumes; see handlers/link_consumers.py
@@ -255,7 +256,9 @@ class Consumer(CountedByOwner):
 
 def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     """How many messages these consumers hold as read-ahead, as far as the group knows."""
-    return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
+    return sum(
+        [min(each.unacked - each.window, each.read_ahead) for each in consumers if each.unacked > each.window]
+    )
 
 
 def _cut_out_id_range(held: list[HeldRun], first: int, last: int, stop: int) -> list[Run]:

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 from heapq import heappop, heappush
+from itertools import chain, islice
 from operator import attrgetter
 from typing import NamedTuple, Protocol
 
@@ -10,6 +11,9 @@ from node.broker.queues.state.unused import EMPTY_DICT
 
 ConsumersByPriority = dict[int, list[Consumer]]
 """Consumers by priority. Those of one priority are served in rotation. No list is empty."""
+
+WARNED_MAX = 64
+"""With unsent messages, so many of the consumers that could get them next are recalled too; see `to_recall`."""
 
 _number_of = attrgetter("number")
 
@@ -54,7 +58,7 @@ class ConsumerSet:
     pause: Pause | None = None
     with_credit: ConsumersByPriority = EMPTY_DICT
     with_read_ahead_credit: ConsumersByPriority = EMPTY_DICT
-    reading_ahead: dict[ConsumerKey, Consumer] = EMPTY_DICT  # hold more than their window
+    reading_ahead: dict[ConsumerKey, Consumer] = EMPTY_DICT  # hold more than their window, or `has_unsent`
     pending_gets: dict[ConsumerKey, Consumer] = EMPTY_DICT  # holders whose basic.get waits
     dirty: dict[ConsumerKey, None] = EMPTY_DICT  # changed since the last checkpoint
     removed: dict[ConsumerKey, tuple[int, ...]] = EMPTY_DICT
@@ -116,7 +120,7 @@ class ConsumerSet:
     def index(self) -> None:
         """Build what is not stored, after a restore."""
         for consumer in sorted(self.by_key.values(), key=_number_of):
-            if consumer.name or consumer.read_ahead:
+            if consumer.name or consumer.read_ahead or consumer.has_unsent:
                 self._index_by_name(consumer)
                 self.update_reading_ahead(consumer)
         self._candidates = self._ranked_candidates() if self.is_single_active else None
@@ -149,6 +153,8 @@ class ConsumerSet:
         if self._candidates is not None and len(self._candidates) > 2 * self.attached_count:
             self._candidates = None
         self.dirty[consumer.key] = None
+        if consumer.has_unsent:
+            self.set_unsent(consumer, has_unsent=False)
         if consumer.has_credit or consumer.has_read_ahead_credit:
             self._revoke_credit(consumer)
             self._revoke_read_ahead_credit(consumer)
@@ -190,16 +196,35 @@ class ConsumerSet:
 
     def drop_read_ahead(self, consumer: Consumer) -> None:
         """End a consumer's read-ahead, until its acks have shown again how fast it is."""
-        consumer.read_ahead = 0
+        consumer.read_ahead, consumer.has_unsent = 0, False
         self.dirty[consumer.key] = None
         self.reading_ahead.pop(consumer.key, None)
         if not consumer.attached:
             self.deactivate(consumer)
         self._revoke_read_ahead_credit(consumer)
 
+    def set_unsent(self, consumer: Consumer, *, has_unsent: bool) -> None:
+        consumer.has_unsent = has_unsent
+        self.dirty[consumer.key] = None
+        self.update_reading_ahead(consumer)
+
+    def to_recall(self) -> tuple[list[ConsumerKey], list[ConsumerKey]]:
+        """In a starved queue: whose messages others could have, and who would get unsent ones next.
+
+        The clients of the latter may be busy too. Their nodes then close their windows all at once, or else a message
+        would go from one to the next, and take two rounds for each.
+        """
+        holders = self.reading_ahead
+        if not any(each.has_unsent for each in holders.values()):
+            return list(holders), []
+        rotations = [self.with_credit[priority] for priority in sorted(self.with_credit, reverse=True)]
+        takers = [each.key for each in islice(chain(*rotations), WARNED_MAX)]
+        recalled = [key for key in holders if self.pending_gets or takers != [key]]
+        return recalled, [key for key in takers if key not in holders]
+
     def update_reading_ahead(self, consumer: Consumer) -> None:
         """Call this when the window of a consumer or its messages have changed."""
-        if consumer.read_ahead and consumer.unacked > consumer.window:
+        if consumer.has_unsent or (consumer.read_ahead and consumer.unacked > consumer.window):
             self.reading_ahead |= {consumer.key: consumer}
         elif self.reading_ahead:
             self.reading_ahead.pop(consumer.key, None)

@@ -57,13 +57,13 @@ def test_inherited_deliveries_keep_their_packet_ids(fleet: Fleet) -> None:
     assert (len(packet_ids), held) == (5, [])
 
 
-def test_member_that_is_busy_with_another_topic_keeps_one_message(fleet: Fleet) -> None:
+def test_member_that_is_busy_with_another_topic_leaves_its_messages_to_an_idle_one(fleet: Fleet) -> None:
     set_policy(fleet, {"max-unacked": 4})
     busy = fleet.connect(properties={"receive_maximum": 4})
     busy.subscribe(("other", 1), ("$share/g/jobs", 1))
     flood(fleet, "other", 4)
     flood(fleet, "jobs", 10)
-    assert len(work_off(fleet.subscriber("$share/g/jobs", 1, node=2))) == 9
-    assert work_off(busy)[4:] == [("jobs", b"0")]
+    assert len(work_off(fleet.subscriber("$share/g/jobs", 1, node=2))) == 10
+    assert work_off(busy)[4:] == []
     flood(fleet, "jobs", 10)
     assert len(busy.take()) == 2

@@ -29,7 +29,7 @@ QueueRun = tuple[int, Header, list[bytes], Subscription | Options | None, list[s
 
 
 class QueueConsumer(ClientConsumer, ABC):
-    """It is its own `DeliveryWriter` and `SharedCredit`. It returns nothing but a surplus while it lives.
+    """It is its own `DeliveryWriter` and `SharedCredit`. It never reads ahead.
 
     Attributes:
         is_held: it sends nothing, because a SUBACK must go first, or its filters are about to change.
@@ -71,6 +71,10 @@ class QueueConsumer(ClientConsumer, ABC):
     def in_flight_max(self) -> int:
         return min(self._unscheduled_window, self._outbound.window)
 
+    @property
+    def may_yield(self) -> bool:
+        return False
+
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
         if self._pending_rewinds:
             return  # the group is about to take these messages back, too
@@ -104,6 +108,18 @@ class QueueConsumer(ClientConsumer, ABC):
     def credit(self) -> int:
         """A connection that closes may have lost its deliveries to the next one."""
         return 0 if self.is_held or self.session.mqtt.closing else self._outbound.credit
+
+    @property
+    def is_exhausted(self) -> bool:
+        return self._outbound.turns is not None and self._outbound.turns.is_exhausted(self._outbound)
+
+    @property
+    def credited_ms(self) -> int:
+        return 0 if self._outbound.turns is None else self._outbound.turns.credited_ms
+
+    def suspend_window(self, consumer: ClientConsumer) -> None:
+        assert self._outbound.turns is not None
+        self._outbound.turns.suspend_window(consumer)
 
     def sent(self, consumer: int, count: int) -> None:
         """`Outbound` has counted them."""

@@ -26,6 +26,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
 from node.session.clients.client_events import firehose_client
 from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.credit_turns import CreditTurns
 from node.session.interfaces import LINK, ClientKind
 from node.session.pending_requests import Script, Task
 
@@ -61,19 +62,20 @@ class Outbound:
     """Writes messages to one client, and takes its acknowledgements.
 
     Attributes:
-        has_shares: it has joined a shared subscription, whose consumer may have less credit than the client.
+        turns: it has joined a shared subscription, whose consumer may have less credit than the client.
         stages: by packet id.
         held: the consumer and the delivery id of each packet id that stands for a message in a queue.
     """
 
     __slots__ = (
         "_last_id",
-        "has_shares",
+        "_reserved_count",
         "held",
         "on_unknown_pubcomp",
         "readable",
         "session",
         "stages",
+        "turns",
         "window",
     )
 
@@ -87,12 +89,26 @@ class Outbound:
         self.stages: dict[int, int] = {}
         self.held: dict[int, tuple[ClientConsumer, int]] = {}
         self.on_unknown_pubcomp: Callable[[list[int]], None] | None = None
-        self.has_shares = False
+        self.turns: CreditTurns | None = None
+        self._reserved_count = 0
         self._last_id = PACKET_ID_MAX
 
     @property
     def credit(self) -> int:
-        return self.window - len(self.stages)
+        return self.window - len(self.stages) - self._reserved_count
+
+    # As the `CreditPool` of its consumers
+
+    def reserve(self, count: int) -> None:
+        self._reserved_count += count
+
+    def flush(self) -> None:
+        self.session.flush()
+
+    def resume_window(self, consumer: ClientConsumer) -> None:
+        consumer.resize(consumer.full_window(is_scheduled=False) or consumer.window)
+
+    # Deliveries
 
     def new_packet_ids(self, count: int) -> list[int]:
         """Free packet ids. There must be as much credit."""
@@ -204,7 +220,7 @@ class Outbound:
     def try_fast_puback(self, packet_id: int) -> bool:
         """Take a PUBACK for which no message can be waiting. False: nothing has happened; call `acknowledged`."""
         stages, held = self.stages, self.held
-        if stages.get(packet_id) != 1 or len(stages) >= self.window or self.has_shares:
+        if stages.get(packet_id) != 1 or len(stages) >= self.window or self.turns is not None:
             return False
         if packet_id in held:
             consumer, delivery_id = held[packet_id]

@@ -13,6 +13,7 @@ from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options
 from node.protocols.mqtt.session.delivery.outbound import Outbound, Stage
 from node.session.delivery.consumer import UNLIMITED
+from node.session.delivery.credit_turns import CreditTurns
 from node.session.pending_requests import Script, Task
 
 SHARE_WINDOW_MAX: Final = 100
@@ -51,7 +52,8 @@ class ShareConsumer(QueueConsumer):
         subscription: Subscription,
     ) -> None:
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
-        outbound.has_shares = True
+        if outbound.turns is None:
+            outbound.turns = CreditTurns(self.session.context.requests, self.session)
         self.subscription = subscription
         self._withheld_ranges: list[tuple[int, int]] = []
         self._withheld_count = self._returned_count = self._extra_window = 0
@@ -59,6 +61,11 @@ class ShareConsumer(QueueConsumer):
     @property
     def open_window(self) -> int:
         return self.window + self._extra_window if self._extra_window else super().open_window
+
+    @property
+    def may_yield(self) -> bool:
+        """While it withholds messages, their return decides on its window."""
+        return not (self._withheld_ranges or (self.may_be_scheduled and self.settings.key_delivery_rate))
 
     def _options(self, _header: Header, _payloads: list[bytes], _index: int, _first_id: int) -> Subscription:
         return self.subscription

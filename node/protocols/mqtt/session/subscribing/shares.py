@@ -37,6 +37,12 @@ class Shares:
         # Ended ones, whose messages the client may still acknowledge.
         self._ended_consumers: list[ShareConsumer] = []
 
+    def share_credit(self, consumers: list[QueueConsumer]) -> bool:
+        """False: it has no subscription yet, or has ended."""
+        if (turns := self._outbound.turns) is not None:
+            turns.share(self._outbound, consumers)
+        return turns is not None
+
     def join(self, group: int) -> None:
         self.groups[group] = None
         self._session.context.moves.diversions.sessions[self._session.id] = self
@@ -131,6 +137,7 @@ class Shares:
     def close(self) -> None:
         session, diversions = self._session, self._session.context.moves.diversions
         diversions.sessions.pop(session.id, None)
+        self._outbound.turns = None  # its closed consumers refer to it
         for group in self.groups:
             session.context.consumers.submit_settlements(group)
         for consumer in self.by_filter.values():

@@ -308,9 +308,11 @@ class Subscriptions(ABC):
 
     def flush(self) -> None:
         """The client may have credit again. A write may end it."""
-        for consumer in list(self.consumers()):
-            if consumer.read_ahead.count:
-                consumer.flush()
+        consumers = list(self.consumers())
+        if self._shares is not None and self._shares.share_credit(consumers):
+            return
+        if consumers and consumers[0].read_ahead.count:  # that of the session's own queue
+            consumers[0].flush()
 
     def close(self) -> None:
         """The connection has ended."""
