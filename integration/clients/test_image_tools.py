@@ -49,6 +49,19 @@ def test_tools_need_a_node_and_no_guest(shell: Shell, processes: int) -> None:
     ]  # fmt: skip
 
 
+def test_import_that_refuses_an_object_takes_the_rest_and_fails(shell: Shell) -> None:
+    queues = [
+        {"name": "good", "vhost": "/"},
+        {"name": "bad", "vhost": "/", "arguments": {"x-max-length": "a"}},
+    ]
+    shell.run(f"rabbitmq-server -detached; echo '{json.dumps({'queues': queues})}' > two.json")
+    for line, code in (("rabbitmqctl import_definitions two.json", 70), ("rabbitmqadmin import two.json", 1)):
+        output = shell.run(line)
+        assert "left out: queue bad" in output and "the import is incomplete" in output
+        assert output.endswith(f"[{code}]\n")
+    assert shell.run("rabbitmqctl -s list_queues name") == "good\n"
+
+
 @pytest.mark.parametrize(
     "line", ["add_user", "delete_user a b", "list_users --all x", "eval 1", "add_vhost -p"]
 )

@@ -154,7 +154,9 @@ def test_import_in_steps_and_beside_other_users(cluster: MqttCluster, tmp_path: 
     node.api("PUT", "vhosts/steps", {})
     assert "step-a" in imported(node, "--vhost=steps", "--passwords", passwords, "--dry-run").stdout
     assert connack(port(node), user="steps:step-a", password="a") == 0x86
-    assert "left out: user 'guest'" in imported(node, "--vhost=steps", "--passwords", passwords).stderr
+    done = node.command("mqtt", "import", "--vhost=steps", "--passwords", passwords)
+    assert done.returncode == 1
+    assert "left out: user 'guest'" in done.stderr and "the import is incomplete" in done.stderr
     assert node.api("GET", "whoami")["tags"] == ["administrator"]
     assert "'step-certified' has no password" in imported(node, "--vhost=steps", f"--acl={acl}").stderr
     lists = {row["user"]: row["write"] for row in node.api("GET", "vhosts/steps/topic-permissions")}

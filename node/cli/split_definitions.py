@@ -1,8 +1,11 @@
-"""Splits definitions that are too large for one request into parts, which are imported one after the other."""
+"""Splits definitions that are too large for one request into parts, and tells whether their import was complete."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
+
+from node.cli.output import format_count
+from node.management.definitions.files import BUFFER_TEXT, STAYS_TEXT
 
 UNSPLIT_BYTES_MAX: Final = 32 << 20
 UNSPLIT_VALUES_MAX: Final = 1_000_000
@@ -73,3 +76,22 @@ def _bytes_and_value_count(value: Any) -> tuple[int, int]:
     """The bytes of a value in a request, and an upper bound for the number of values in it."""
     text = json.dumps(value)
     return len(text), 1 + text.count(",") + text.count("[") + text.count("{")
+
+
+def describe_incomplete(left_out: Iterable[Mapping[str, Any]]) -> str:
+    """Why an import fails, from what all its requests have left out. Empty: it does not."""
+    if refused := sum(map(_is_refused, left_out)):
+        return (
+            f"the import is incomplete: correct or remove {format_count(refused, 'object')} that it could not take, "
+            "and import the file again"
+        )
+    return ""
+
+
+def _is_refused(left_out: Mapping[str, Any]) -> bool:
+    """False for what an import leaves out on purpose, however good the file is."""
+    kind, reason = left_out["kind"], left_out["reason"]
+    is_cluster_name = (kind, left_out.get("name")) == ("global parameter", "cluster_name")
+    return not (
+        kind in ("section", "member") or is_cluster_name or STAYS_TEXT in reason or reason == BUFFER_TEXT
+    )

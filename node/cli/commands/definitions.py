@@ -13,9 +13,9 @@ from node.cli.command_words import WordGuard
 from node.cli.destructive import add_yes, confirm_lockout
 from node.cli.effects import describe_effects
 from node.cli.http_client import RequestError
-from node.cli.output import format_cell, format_count, print_line, print_note, show_json, table
-from node.cli.split_definitions import SECTION_ORDER, USER_SECTIONS, split_definitions
-from node.management.definitions.files import BUFFER_TEXT, STAYS_TEXT, read_given_definitions
+from node.cli.output import format_cell, print_line, print_note, show_json, table
+from node.cli.split_definitions import SECTION_ORDER, USER_SECTIONS, describe_incomplete, split_definitions
+from node.management.definitions.files import read_given_definitions
 from node.storage import fsync
 from node.system.file_modes import make_output_private
 
@@ -98,20 +98,8 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         for text in (*describe_remarks(remarks), *effects):
             print_note(text)
     print_line(f"imported: {_describe_counts(definitions, left_out)}")
-    if refused := sum(map(_is_refused, left_out)):
-        raise RequestError(
-            f"the import is incomplete: correct or remove {format_count(refused, 'object')} that it could not take, "
-            "and import the file again"
-        )
-
-
-def _is_refused(left_out: Mapping[str, Any]) -> bool:
-    """False for what an import leaves out on purpose, however good the file is."""
-    kind, reason = left_out["kind"], left_out["reason"]
-    is_cluster_name = (kind, left_out.get("name")) == ("global parameter", "cluster_name")
-    return not (
-        kind in ("section", "member") or is_cluster_name or STAYS_TEXT in reason or reason == BUFFER_TEXT
-    )
+    if text := describe_incomplete(left_out):
+        raise RequestError(text)
 
 
 def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:

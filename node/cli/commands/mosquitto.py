@@ -12,7 +12,7 @@ from node.cli.commands.definitions import TIMEOUT_S
 from node.cli.http_client import RequestError
 from node.cli.mosquitto.acl_file import Acl, parse_acl
 from node.cli.mosquitto.password_file import Passwords, parse_passwords
-from node.cli.output import print_line, print_note, table
+from node.cli.output import format_count, print_line, print_note, table
 from node.config import input_files
 from node.config.textfile import TextError, read_text
 from node.limits import NAME_BYTES_MAX
@@ -85,6 +85,11 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
         print_note(f"user {name!r} has a slash in its name, so patterns with %u grant it nothing")
     for text in _advice(options, acl, [name for name in users if name not in hashes], existing):
         print_note(text)
+    if (count := len(left_out) + len(refusals)) and not options.dry_run:
+        raise RequestError(
+            f"the import is incomplete: correct or remove {format_count(count, 'user')} that it could not take, "
+            "and import the files again"
+        )
 
 
 def _read(options: argparse.Namespace) -> tuple[Passwords, Acl | None]:

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from node.cli.api_client import URL_VARIABLE, ApiClient, encode_path, target_with_secret
 from node.cli.http_client import Request, Target, send_request
 from node.cli.output import print_warnings, printable
-from node.cli.split_definitions import split_definitions
+from node.cli.split_definitions import describe_incomplete, split_definitions
 from node.management.definitions.files import read_given_definitions
 from node.storage import fsync
 from node.system.file_modes import make_output_private
@@ -86,12 +86,16 @@ class Api(NamedTuple):
         return True
 
     def import_file(self, file: str, *vhost: str, **query: str) -> None:
-        """Import definitions, and name what has no effect."""
+        """Import definitions, and name what has no effect. It fails at the end if an object was refused."""
+        left_out: list[dict[str, Any]] = []
         for part in split_definitions(read_given_definitions(file)):
             remarks = self.call("POST", "definitions", *vhost, body=part, **query) or {}
+            left_out += remarks.get("left_out", ())
             for key in ("left_out", "no_effect"):
                 for each in remarks.get(key, ()):
                     warn(f"{key.replace('_', ' ')}: {each['kind']} {each.get('name', '')}: {each['reason']}")
+        if text := describe_incomplete(left_out):
+            raise Failure(text)
 
     def export_file(self, file: str, *vhost: str) -> None:
         text = json.dumps(self.call("GET", "definitions", *vhost))
