@@ -36,7 +36,7 @@ def the_parts_of_a_run_share_their_chunks(patch: Patch) -> None:
 MUTANTS = [
     (a_local_reader_is_not_woken, 3),
     (a_window_opens_before_the_last_report, 1),
-    (a_report_passes_a_message, 1),
+    (a_report_passes_a_message, 2),
     (the_parts_of_a_run_share_their_chunks, 1),
 ]
 """Each with a seed that notices it."""
