@@ -822,7 +822,7 @@ class Node:
         await asyncio.sleep(TICK_MS / 1000)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LEADERSHIP_TRANSFER_S) as timeout:
-                while self._core.host.balancer.transfer_leadership() or self._core.frontend.connection_count:
+                while self._core.host.balancer.transfer_leadership() or self._listener.has_clients:
                     if self._core.frontend.context.closes.waiting and self._failure is None:
                         timeout.reschedule(asyncio.get_running_loop().time() + LEADERSHIP_TRANSFER_S)
                     self._driver.wake()

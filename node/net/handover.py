@@ -91,6 +91,10 @@ class HandoverPort:
         for tunnel in list(self._tunnels):
             tunnel.abort()
 
+    @property
+    def has_tunnels(self) -> bool:
+        return bool(self._tunnels)
+
     def poll(self) -> None:
         for tunnel in list(self._tunnels):
             tunnel.poll()

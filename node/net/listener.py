@@ -103,6 +103,9 @@ class HandoverHooks(Protocol):
     """See handover.py."""
 
     def execute(self, output: Offer | CopyBuilt, client: ClientSocket | None) -> None: ...
+    @property
+    def has_tunnels(self) -> bool: ...
+
     def arrive(self, conn: int) -> bool: ...
     def poll(self) -> None: ...
     def close(self) -> None: ...
@@ -200,6 +203,12 @@ class Listener:
     def accept(self, new_session: SessionFactory) -> ClientSocket:
         self._last_conn_id += 1
         return ClientSocket(self, self._last_conn_id, new_session)
+
+    @property
+    def has_clients(self) -> bool:
+        """Also those whose sockets it keeps for other processes."""
+        has_tunnels = self.handover_port is not None and self.handover_port.has_tunnels
+        return has_tunnels or self._frontend.connection_count > 0
 
     @property
     def has_room_for_guest(self) -> bool:
