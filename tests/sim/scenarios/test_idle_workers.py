@@ -92,7 +92,6 @@ class Worker:
         self.job_ms = JOB_MS
         self.idle_since_ms: int | None = None
         self.has_begun = False
-        shop.world.after(300, self._begin)
 
     def take(self, job: int, finish: Callable[[], None]) -> None:
         del self.shop.waiting[job]
@@ -108,7 +107,8 @@ class Worker:
         elif self.idle_since_ms is None:
             self.idle_since_ms = self.shop.world.now_ms
 
-    def _begin(self) -> None:
+    def begin(self) -> None:
+        """It consumes from all queues."""
         self.has_begun = True
         self.note_credit()
 
@@ -139,6 +139,8 @@ class GlobalPrefetch(Worker):
         if isinstance(event, Received):
             assert not event.method.redelivered
             self.take(int(event.body), partial(self._ack, event.method.delivery_tag))
+        elif getattr(event, "method", None) == methods.BasicConsumeOk(self.shop.queues[-1]):
+            self.begin()
         elif isinstance(getattr(event, "method", None), methods.BasicQosOk) and self._lowered_to:
             self.prefetch, self._lowered_to = self._lowered_to, None
             self.note_credit()
@@ -177,7 +179,9 @@ class ReceiveMaximum(Worker):
         )
 
     def _on_packet(self, packet: Packet) -> None:
-        if packet.kind == "PUBLISH":
+        if packet.kind == "SUBACK":
+            self.begin()
+        elif packet.kind == "PUBLISH":
             self.take(int(packet.payload), partial(self.client.send, wire.ack("PUBACK", packet.packet_id)))
 
 
@@ -196,6 +200,8 @@ class SessionWindow(Worker):
     first_credit = 1_000
 
     def _react(self) -> None:
+        if not self.has_begun and all(link.attached for link in self.links):
+            self.begin()
         for link in self.links:
             while link.deliveries:
                 self.accept(link.deliveries.pop(0))
