@@ -53,6 +53,7 @@ WAITING: Settings = {"size": 1024, "window": 1, "ack": 1}
 AMQP_LOADS = {"sixty": WAITING | _clients(60), "pairs": LOAD | FLAT_BACKLOG, "thirty": THIRTY}
 CASES = {
     **{f"{name}-1x4": Case(SINGLE, settings) for name, settings in AMQP_LOADS.items()},
+    "pairs-tls-1x4": Case(SINGLE, AMQP_LOADS["pairs"] | {"tls": 1}),
     "fourfold-1x4": Case(SINGLE, WAITING | _clients(240), _clients(60)),
     "fourfold-tls-1x4": Case(SINGLE, WAITING | _clients(240) | {"tls": 1}, _clients(60)),
     "mqtt-1x4": Case(SINGLE, loads.PAIRS.settings | {"size": loads.SIZE, "clients": HANDSHAKES}, job="mqtt"),

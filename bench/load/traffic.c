@@ -312,7 +312,8 @@ static void wait_until_complete(double seconds) {
     }
 }
 
-static void start(Worker *workers) {
+static Worker *start(void) {
+    Worker *workers = allocate((size_t)(settings.threads + 2) * sizeof *workers);
     int sides = settings.threads > 1 ? settings.threads / 2 : 1;
     pthread_barrier_init(&ready, NULL, (unsigned)(2 * sides + 1));
     for (int i = 0; i < 2 * sides; i++) {
@@ -321,6 +322,14 @@ static void start(Worker *workers) {
             fail("cannot start a thread");
     }
     pthread_barrier_wait(&ready);
+    return workers;
+}
+
+static void stop(Worker *workers) {
+    is_over = true;
+    for (int i = 0; i < (settings.threads > 1 ? settings.threads / 2 * 2 : 2); i++) pthread_join(workers[i].thread, NULL);
+    pthread_barrier_destroy(&ready);
+    free(workers);
 }
 
 static bool is_empty(const volatile Histogram *histogram) {
@@ -429,11 +438,21 @@ static void reset_counts(void) {
     }
 }
 
+/* A broker may do work for the first message of a connection, which belongs to connecting. */
+static void send_first_messages(void) {
+    int64_t count = settings.count;
+    settings.count = settings.producers;
+    reset_counts();
+    Worker *workers = start();
+    wait_until_complete(settings.drain);
+    stop(workers);
+    settings.count = count;
+}
+
 static void run(void) {
     reset_counts();
     await_cue();
-    Worker *workers = allocate((size_t)(settings.threads + 2) * sizeof *workers);
-    start(workers);
+    Worker *workers = start();
     if (settings.count == 0) sleep_s(settings.warmup);
     Totals before = totals();
     if (settings.count > 0) before = (Totals){0};
@@ -451,10 +470,7 @@ static void run(void) {
     is_stopping = true;
     tell_measured();
     if (settings.producers > 0) wait_until_complete(settings.drain);
-    is_over = true;
-    for (int i = 0; i < (settings.threads > 1 ? settings.threads / 2 * 2 : 2); i++) pthread_join(workers[i].thread, NULL);
-    pthread_barrier_destroy(&ready);
-    free(workers);
+    stop(workers);
     report(before, after, totals(), seconds);
 }
 
@@ -467,6 +483,7 @@ static void close_clients(void) {
 
 void traffic(void) {
     open_clients();
+    if (settings.cued) send_first_messages();
     run();
     close_clients();
 }
