@@ -8,7 +8,7 @@ import itertools
 import random
 import statistics
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from bench import generator
@@ -38,11 +38,10 @@ LAYOUTS = {
     "random": "clients on random nodes",
     "stayed": "clients that have stayed on random nodes",
 }
-"""In `random` the clients have just arrived: they connect to other nodes in each round, before any queue follows."""
+"""In `random` the clients have just arrived: they connect to other nodes in each round."""
 ARRIVED_ROUNDS_MAX = 3
-STAY_S = 40
-BURST: Settings = {"count": 100 * QUEUES, "rate": 0, "seconds": 60}
-"""What the clients send in each second of their stay, without a cap. The queues of a saturated cluster cannot move."""
+STAY_S = 30
+"""Under the load and the caps of the measurement. Queues take about 20 s to follow their clients."""
 
 Clusters = dict[str, Warren]
 Run = Callable[[Settings], Figures]
@@ -120,7 +119,7 @@ def fill_wal(cluster: Warren, plan: Plan) -> None:
 def _in_each_layout(
     clusters: Clusters, measure: Round, settings: Settings, plan: Plan, caps: Caps
 ) -> Results:
-    """The clients that stay come last, because the queues follow them."""
+    """The clients that keep arriving come last, because a queue that has followed them waits before its next move."""
     settings = {"count": 0, **settings, "seconds": plan.seconds}
 
     def rounds(runs: dict[str, Run], count: int) -> dict[str, Series]:
@@ -130,19 +129,26 @@ def _in_each_layout(
         with caps():
             return in_turns(contenders, count)
 
-    results = {
-        layout: rounds(
-            {
-                name: partial(_arrive, cluster, layout, itertools.count())
-                for name, cluster in clusters.items()
-            },
-            count,
-        )
-        for layout, count in (("own", plan.rounds), ("random", min(plan.rounds, ARRIVED_ROUNDS_MAX)))
-        if plan.includes(layout)
-    }
-    if not plan.includes("stayed"):
-        return results
+    def arriving(layout: str) -> dict[str, Run]:
+        return {name: partial(_arrive, each, layout, itertools.count()) for name, each in clusters.items()}
+
+    def stay(run: Run) -> None:
+        with caps():
+            _complete(run, settings | {"seconds": 1 if plan.quick else STAY_S})
+
+    results: Results = {}
+    if plan.includes("own"):
+        results["own"] = rounds(arriving("own"), plan.rounds)
+    if plan.includes("stayed"):
+        results["stayed"] = _after_a_stay(clusters, stay, partial(rounds, count=plan.rounds))
+    if plan.includes("random"):
+        results["random"] = rounds(arriving("random"), min(plan.rounds, ARRIVED_ROUNDS_MAX))
+    return results
+
+
+def _after_a_stay(
+    clusters: Clusters, stay: Callable[[Run], None], rounds: Callable[[dict[str, Run]], dict[str, Series]]
+) -> dict[str, Series]:
     with contextlib.ExitStack() as stack:
         # They keep their connections: a new one may get another process of its node.
         sessions: dict[str, Run] = {
@@ -150,11 +156,12 @@ def _in_each_layout(
             for name, cluster in clusters.items()
         }
         before = {name: cluster.shards_of_queues() for name, cluster in clusters.items()}
-        _stay(sessions.values(), 1 if plan.quick else STAY_S)
-        results["stayed"] = rounds(sessions, plan.rounds)
+        for run in sessions.values():
+            stay(run)
+        results = rounds(sessions)
     for name, cluster in clusters.items():
         moved = len(cluster.shards_of_queues().items() - before[name].items())
-        for figures in filter(None, results["stayed"][name].runs):
+        for figures in filter(None, results[name].runs):
             figures["moved"] = moved
     return results
 
@@ -162,14 +169,6 @@ def _in_each_layout(
 def _arrive(cluster: Warren, layout: str, seeds: Iterator[int], changes: Settings) -> Figures:
     hosts, placed = _clients(cluster, layout, next(seeds))
     return generator.run("traffic", hosts, {**placed, **changes})
-
-
-def _stay(sessions: Collection[Run], seconds: int) -> None:
-    began = time.monotonic()
-    for second in range(1, seconds + 1):
-        for run in sessions:
-            _complete(run, BURST)
-        time.sleep(max(began + second - time.monotonic(), 0))
 
 
 def _clients(cluster: Warren, layout: str, seed: int) -> tuple[list[str], Settings]:

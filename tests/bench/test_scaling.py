@@ -35,13 +35,13 @@ def test_capacity_is_the_larger_cluster_by_the_smaller() -> None:
     assert own[1:] == ["100", "250", "2.50"]
 
 
-def test_clients_stay_without_a_cap_and_are_then_measured_on_the_same_connections(
+def test_clients_stay_under_their_caps_and_are_then_measured_on_the_same_connections(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     caps, runs = [], []
 
     def traffic(kind: str, settings: dict) -> dict:
-        runs.append((kind, bool(settings["count"]), bool(caps)))
+        runs.append((kind, settings["seconds"], bool(caps)))
         return {"missing": 0, "rate": 10}
 
     @contextlib.contextmanager
@@ -53,12 +53,11 @@ def test_clients_stay_without_a_cap_and_are_then_measured_on_the_same_connection
     session = contextlib.nullcontext(lambda settings: traffic("session", settings))
     monkeypatch.setattr(generator, "run", lambda _job, _hosts, settings: traffic("new", settings))
     monkeypatch.setattr(generator, "session", lambda *_: session)
-    monkeypatch.setattr(time, "sleep", lambda _: None)
     cluster = mock.Mock(hosts=HOSTS, nodes=[])
     cluster.shards_of_queues.side_effect = [{"a": 1, "b": 1}, {"a": 1, "b": 2}]
-    results = scaling._in_each_layout({"nine": cluster}, lambda _, run: run(), {}, Plan(2), capped)
-    stay = [("session", True, False)] * scaling.STAY_S
-    assert runs == [("new", False, True)] * 4 + stay + [("session", False, True)] * 2
+    results = scaling._in_each_layout({"nine": cluster}, lambda _, run: run(), {}, Plan(2, 5), capped)
+    arriving, staying = [("new", 5, True)] * 2, [("session", 5, True)] * 2
+    assert runs == [*arriving, ("session", scaling.STAY_S, True), *staying, *arriving]
     assert results["stayed"]["nine"].values("moved") == [1, 1]
 
 
