@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import socket
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from functools import partial
@@ -17,6 +18,9 @@ from node.net.tls.ca import CertificateAuthority
 PORTS_ABOVE = {"amqp": 0, "mqtt": 5, "stomp": 10, "stream": 15, "web_mqtt": 20, "web_stomp": 23}
 """How far each listener lies above a node's port for AMQP."""
 SUBPROTOCOLS = {"mqtt": "mqtt", "stomp": "v12.stomp"}
+PROXY = "127.0.0.2"
+PROXIED = ("127.0.0.9", 4000)
+"""The client that a PROXY header names."""
 READ_BYTES = 1 << 16
 
 
@@ -24,6 +28,7 @@ class Route(NamedTuple):
     protocol: str
     is_tls: bool
     is_web: bool
+    is_proxied: bool = False
 
     def port(self, node: Node) -> int:
         listener = "amqp" if self.protocol.startswith("amqp") else self.protocol
@@ -50,18 +55,27 @@ class Wire(NamedTuple):
 class AllPorts(Cluster):
     """Up to three nodes. Each process leads about two shards."""
 
-    def __init__(self, directory: Path, nodes: int, processes: int) -> None:
-        ca = CertificateAuthority(directory / "certs")
+    def __init__(self, directory: Path, nodes: int, processes: int, **more: object) -> None:
+        self.ca = ca = CertificateAuthority(directory / "certs")
         certificate, key = ca.make("node", (HOST,))
-        self.trust = ssl.create_default_context(cafile=ca.file)
+        self.trust = self.context()
         settings = {
             "processes": processes,
             "shards": 2 * nodes * processes,
             "cluster_port_step": 5,
             "tls_certificate_file": str(certificate),
             "tls_key_file": str(key),
+            "tls_ca_file": str(ca.file),
+            **more,
         }
         super().__init__(directory, nodes, settings, is_relayed=False)
+
+    def context(self, user: str = "") -> ssl.SSLContext:
+        """For a client. With a `user`, it shows a certificate of that name."""
+        context = ssl.create_default_context(cafile=self.ca.file)
+        if user:
+            context.load_cert_chain(*self.ca.make(user))
+        return context
 
     def _write(self, node: Node, settings: Mapping[str, object]) -> None:
         listeners = {}
@@ -82,16 +96,25 @@ class AllPorts(Cluster):
             )
             transport, send, receive = web.transport, web.send, partial(web.recv, decode=False)
         else:
-            reader, writer = await asyncio.open_connection(HOST, route.port(node), ssl=trust)
+            reader, writer = await _open(route.port(node), trust, is_proxied=route.is_proxied)
             transport, send, receive = (
                 writer.transport,
                 partial(_send, writer),
                 partial(reader.read, READ_BYTES),
             )
         try:
-            yield Wire(_own_port(transport), send, receive)
+            yield Wire(PROXIED[1] if route.is_proxied else _own_port(transport), send, receive)
         finally:
             transport.abort()
+
+
+async def _open(
+    port: int, trust: ssl.SSLContext | None, *, is_proxied: bool
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    own = socket.create_connection((HOST, port), source_address=(PROXY if is_proxied else HOST, 0))
+    if is_proxied:
+        own.sendall(f"PROXY TCP4 {PROXIED[0]} {HOST} {PROXIED[1]} {port}\r\n".encode())
+    return await asyncio.open_connection(sock=own, ssl=trust, server_hostname=HOST if trust else None)
 
 
 def _own_port(transport: asyncio.BaseTransport) -> int:
@@ -107,6 +130,22 @@ async def _send(writer: asyncio.StreamWriter, data: bytes) -> None:
 
 def children(node: Node) -> list[int]:
     return list(map(int, Path(f"/proc/{node.pid}/task/{node.pid}/children").read_text().split()))
+
+
+def sockets_of(pid: int) -> set[str]:
+    """By inode."""
+    found = set()
+    for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(OSError):
+            found.add(str(descriptor.readlink()))
+    return {each.removeprefix("socket:[")[:-1] for each in found if each.startswith("socket:")}
+
+
+def holders(node: Node) -> dict[int, str]:
+    """By the port of each TCP peer, the process that has the node's end."""
+    names = {inode: name for name, pid in pids_by_name(node).items() for inode in sockets_of(pid)}
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    return {int(row[2].partition(":")[2], 16): names[row[9]] for row in rows if row[9] in names}
 
 
 def pids_by_name(node: Node) -> dict[str, int]:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import cast
 
 from node.net.client_socket import LINGER_S, WRITE_HIGH_WATER_BYTES
+from node.net.remains import SALVAGE_S_MAX
 from node.net.socketless import LOST_SOCKET
 from node.net.sockets import has_peer_closed
 
@@ -19,7 +20,7 @@ class Tunnel:
     """
 
     def __init__(self, on_end: Callable[[Tunnel], None]) -> None:
-        self.client, self.link = _End(self._on_client_end), _End(self._on_link_end)
+        self.client, self.link = _End(self._on_client_end), _End(self._on_link_end, self._on_unwanted_output)
         self.client.other, self.link.other = self.link, self.client
         self._on_end = on_end
         self._linger_timer: asyncio.TimerHandle | None = None
@@ -27,13 +28,25 @@ class Tunnel:
     def _on_client_end(self) -> None:
         """All that the client has sent still reaches its session."""
         if self.client.transport is LOST_SOCKET:
-            self.link.transport.close()
+            self.client.end_output_of_other()
+            self.client.resume_writing()
+            if self.link.has_eof:
+                self.link.transport.close()
         self._check_end()
+
+    def _on_unwanted_output(self) -> None:
+        """A socket would answer with a reset. Without that, a blocked session would never learn of the client's end."""
+        self._abort_after(SALVAGE_S_MAX)
+
+    def _abort_after(self, seconds: float) -> None:
+        if self._linger_timer is None:
+            self._linger_timer = asyncio.get_running_loop().call_later(seconds, self.abort)
 
     def _on_link_end(self) -> None:
         """The client has some time to read the last output."""
-        if self._linger_timer is None:
-            self._linger_timer = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
+        self._abort_after(LINGER_S)
+        if self.client.transport is LOST_SOCKET:
+            self.link.transport.close()
         if self.link.transport is LOST_SOCKET:
             self.link.end_output_of_other()
             self.link.resume_writing()
@@ -61,26 +74,31 @@ class _End(asyncio.Protocol):
 
     Args:
         on_end: its input has ended, or its socket is closed.
+        on_dropped: it has read something that the other end can no longer take.
     """
 
-    __slots__ = ("_on_end", "is_behind", "other", "transport")
+    __slots__ = ("_on_dropped", "_on_end", "has_eof", "is_behind", "other", "transport")
 
     other: _End
 
-    def __init__(self, on_end: Callable[[], None]) -> None:
+    def __init__(self, on_end: Callable[[], None], on_dropped: Callable[[], None] = lambda: None) -> None:
         self.transport: asyncio.Transport = LOST_SOCKET
         self._on_end = on_end
-        self.is_behind = False
+        self._on_dropped = on_dropped
+        self.is_behind = self.has_eof = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
         self.transport.set_write_buffer_limits(high=WRITE_HIGH_WATER_BYTES)
 
     def data_received(self, data: bytes) -> None:
-        if not (other := self.other.transport).is_closing():
+        if (other := self.other.transport).is_closing():
+            self._on_dropped()
+        else:
             other.write(data)
 
     def eof_received(self) -> bool:
+        self.has_eof = True
         self.end_output_of_other()
         self._on_end()
         return True
