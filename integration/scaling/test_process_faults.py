@@ -18,7 +18,7 @@ import pytest
 
 from integration.harness import READY_S_MAX, Node, wait_for
 from integration.scaling import queue_drivers
-from integration.scaling.all_ports import AllPorts, children, pids_by_name
+from integration.scaling.all_ports import AllPorts, children, holders, pids_by_name
 from integration.scaling.flows import Connection, Flow, Kind, Scene, until
 from integration.scaling.ledger import Ledger, Sent
 from integration.scaling.load import Load
@@ -153,19 +153,24 @@ def test_many_kills_lose_and_reorder_nothing(tmp_path: Path, nodes: int, process
         check_random_kills(cluster, seed, kills=10)
 
 
-def owners(scene: Scene) -> dict[Connection, str]:
-    """The process of each connection, as an operator sees it."""
+def owners(scene: Scene) -> dict[Connection, set[str]]:
+    """The process that serves each connection, and the one that has its socket. Only TLS or WebSocket can part them."""
     rows = scene.cluster.nodes[0].api("GET", "connections")
     by_port = {(row["node"], row["peer_port"]): row.get("process") or row["node"] for row in rows}
-    found = {each: by_port.get((each.node.name, each.port)) for each in scene.connected}
-    return {connection: name for connection, name in found.items() if name}
+    held = {node.name: holders(node) for node in scene.cluster.nodes}
+    found = {}
+    for each in scene.connected:
+        serving, holding = by_port.get((each.node.name, each.port)), held[each.node.name].get(each.port)
+        if serving and holding:
+            found[each] = {serving, holding} if each.route.is_tls or each.route.is_web else {serving}
+    return found
 
 
-def assert_others_stay(scene: Scene, before: dict[Connection, str], gone: set[str]) -> None:
-    others = {connection: name for connection, name in before.items() if name not in gone}
+def assert_others_stay(scene: Scene, before: dict[Connection, set[str]], gone: set[str]) -> None:
+    others = {connection: names for connection, names in before.items() if names.isdisjoint(gone)}
     assert others
     cut_off = [
-        (name, each.route, scene.cut_off[each]) for each, name in others.items() if each in scene.cut_off
+        (names, each.route, scene.cut_off[each]) for each, names in others.items() if each in scene.cut_off
     ]
     assert cut_off == [], f"the end of {gone} has cost clients of other processes"
 
@@ -202,7 +207,7 @@ def test_surplus_processes_that_drain_cost_only_their_own_clients(tmp_path: Path
             assert await asyncio.to_thread(node.stop) == 0
             node.file.write_text(node.file.read_text().replace("processes = 4", "processes = 2"))
             await asyncio.to_thread(scene.cluster.restart, node)
-            seen: dict[Connection, str] = {}
+            seen: dict[Connection, set[str]] = {}
             assert await until(lambda: seen.update(owners(scene)) or len(children(node)) == 2)
             await all_flow(flows)
             assert_others_stay(scene, seen, {"n1+3", "n1+4"})
