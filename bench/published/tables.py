@@ -38,7 +38,7 @@ MINUTES = {
     "sizing": 5,
     "node-down": 1.1,
     "fairness": 0.8,
-    "nodes": 2.2,
+    "nodes": 4,
     "processes": 7,
     "standby": 1.7,
 }
@@ -230,7 +230,8 @@ COMPARISONS = {
     "nodes": Comparison(
         (
             Row("Clients on the node that declared their queue", "nodes", "own", "3 nodes", ours="9 nodes"),
-            Row("Clients on random nodes", "nodes", "random", "3 nodes", ours="9 nodes"),
+            Row("Clients on random nodes, after 30 s", "nodes", "stayed", "3 nodes", ours="9 nodes"),
+            Row("Clients that keep changing nodes", "nodes", "random", "3 nodes", ours="9 nodes"),
         ),
         (f"9 nodes, {RATE}", f"3 nodes, {RATE}"),
     ),
@@ -240,6 +241,7 @@ COMPARISONS = {
             _processes("The same: 3 nodes of 3", "sixty-3x3"),
             _processes("18 queues with a publisher and a consumer each: 1 node of 4", "pairs-1x4"),
             _processes("The same: 3 nodes of 3", "pairs-3x3"),
+            _processes("The same with TLS: 1 node of 4", "pairs-tls-1x4"),
             _processes("3 publishers to 30 queues: 1 node of 4", "thirty-1x4"),
             _processes("The same: 3 nodes of 3", "thirty-3x3"),
             _processes("500 MQTT devices with a subscriber each: 1 node of 4", "mqtt-1x4"),
