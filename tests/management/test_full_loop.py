@@ -110,6 +110,7 @@ def test_advice_fits_the_load(routes: list[list[str]], use: LoopUse, cause: str,
             assert cause in text
             assert remedy in text
             assert ("`processes`" in text) == ("`processes`" in remedy)
+            assert ("can carry less" in text) == ("`processes`" in remedy or "few queues" in remedy)
             assert ("CPU" in text) == (use is THROTTLED)
 
 

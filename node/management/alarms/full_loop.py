@@ -133,11 +133,14 @@ def _diagnose(view: NodeView, use: LoopUse, shape: LoadShape) -> tuple[Text | st
         )
         return (
             f"{senders} most messages, to {shape.target_queues:,} queues or more",
-            f"use more connections, and {FEW_QUEUES_EACH}; until then, more processes or nodes carry no more",
+            f"use more connections, and {FEW_QUEUES_EACH}; until then, more processes or nodes can carry less",
         )
     return (
         "its load is spread over several clients and queues",
-        "raise the setting `processes`, with a core for each process, or add nodes",
+        (
+            "raise the setting `processes`, with a core for each process, or add nodes; but in a cluster, more "
+            "processes can carry less while each publisher waits for the confirm of each message"
+        ),
     )
 
 
