@@ -154,7 +154,7 @@ class RabbitMq:
         # Nobody needs the data: killed they are gone at once, where a node that is told to stop may take minutes.
         self._kill_all()
         if shutil.which("epmd"):
-            # It ends by itself only when asked to, and only when no node is registered.
+            # It ends only when it is asked to.
             subprocess.run(["epmd", "-kill"], env=self._environment(1), capture_output=True, check=False)
         shutil.rmtree(self._folder, ignore_errors=True)
 
@@ -206,6 +206,8 @@ class RabbitMq:
             "HOME": str(self._folder),
             "ERL_EPMD_PORT": str(self._ports_from + 20),
             "ERL_EPMD_ADDRESS": "127.0.0.1",
+            # Otherwise epmd refuses to end until it has noticed that its nodes are gone.
+            "ERL_EPMD_RELAXED_COMMAND_CHECK": "1",
             "RABBITMQ_NODENAME": _name(node),
             "RABBITMQ_DIST_PORT": str(self._ports_from + 10 + node - 1),
             "RABBITMQ_CONFIG_FILE": str(home / "rabbitmq.conf"),
