@@ -299,6 +299,8 @@ class DeadLetterForwarder:
             room -= dead_letter.run[3]
             if last <= self._sender.sent:
                 continue
+            if not self._context.memory.has_room(FANOUT):  # each run then needs its own admission
+                self._submit_open_batch()
             if dead_letter.target or record.settings.dead_letters:
                 if not self._send(record, dead_letter, first, stop):
                     return
