@@ -35,7 +35,6 @@ class Child:
     """Args:
     last_report_s: when it last reported; None while it starts.
     start_due_s: it does not start earlier.
-    inbox: the ends for taking and for putting; see node/net/handover.py. They outlast a restart of the process.
     """
 
     config: Config
@@ -45,7 +44,6 @@ class Child:
     report: Report = field(default_factory=Report)
     last_report_s: float | None = None
     start_due_s: float = 0.0
-    inbox: tuple[socket.socket, socket.socket] = field(default_factory=make_channel)
     _child_end_socket: socket.socket | None = (
         None  # stays open, or `channel` would be readable while the process exits
     )
@@ -57,11 +55,10 @@ class Child:
     def name(self) -> str:
         return member_name(self.config.name, self.number)
 
-    def start(self, lock: int, inboxes: dict[int, int], now_s: float) -> None:
+    def start(self, lock: int, inbox: int, inboxes: dict[int, int], now_s: float) -> None:
         """Run the command of this process again, with orders. Raises OSError."""
         self.channel, self._child_end_socket = make_channel()
         channel = self._child_end_socket.fileno()
-        inbox = self.inbox[0].fileno()
         orders = Orders(self.config, self.number, channel, lock, inbox, inboxes).write()
         try:
             self.process = subprocess.Popen(  # noqa: S603 - the very same command

@@ -19,7 +19,7 @@ from node.config.addresses import Address, Member
 from node.config.settings import Config
 from node.fatal_errors import describe
 from node.net.sockets import check_distinct, listen
-from node.runtime.processes.channel import Report, Reports, receive, send
+from node.runtime.processes.channel import Report, Reports, make_channel, receive, send
 from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
 from node.runtime.processes.shares import address_of, check_shares
@@ -99,6 +99,8 @@ class Supervisor:
         self._config = config
         self._directory_lock_fd = lock
         self._children = {number: Child(config, number) for number in numbers}
+        # The ends for taking and for putting; see node/net/handover.py. They outlast a restart of their process.
+        self._inboxes = {number: make_channel() for number in numbers}
         self._exit_code: int | None = None  # the exit code, once the node stops
         self.must_restart = False  # the node becomes a standby, for which all its processes must have ended
         self._now_s = 0.0  # does not count the times when the supervisor itself stood still
@@ -154,9 +156,10 @@ class Supervisor:
         return False
 
     def _start(self, child: Child) -> None:
-        inboxes = {number: each.inbox[1].fileno() for number, each in self._children.items()}
+        inbox = self._inboxes[child.number][0].fileno()
+        inboxes = {number: ends[1].fileno() for number, ends in self._inboxes.items()}
         try:
-            child.start(self._directory_lock_fd, inboxes, self._now_s)
+            child.start(self._directory_lock_fd, inbox, inboxes, self._now_s)
         except OSError as error:
             raise StartupError(f"cannot start process {child.name}: {describe(error)}") from error
 
