@@ -217,7 +217,7 @@ class NodeCore:
     def leads(self, group: int) -> bool:
         return self.host.directory[group].leads
 
-    def sibling_with(self, group: int) -> int:
+    def sibling_with_replica(self, group: int) -> int:
         roster, own = self.host.roster, self.host.membership.member
         if own is None or not METADATA_GROUP < group <= roster.shard_count:
             return 0

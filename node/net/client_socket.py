@@ -240,7 +240,9 @@ class ClientSocket(asyncio.Protocol):
         transport, paced = self._transport, self.paced_input
         if transport is None or transport.is_closing() or transport.get_extra_info("has_messages"):
             return False
-        is_drained = paced is not None and paced.sliced is None and not (paced.has_kept or self.unread_bytes)
+        is_drained = (
+            paced is not None and paced.sliced is None and not (paced.has_buffered or self.unread_bytes)
+        )
         return is_drained and self.is_paused and not (self._has_eof or self._is_ending)
 
     def facts(self) -> SocketFacts:

@@ -95,10 +95,10 @@ class PacedInput(asyncio.Protocol):
     @property
     def has_unread(self) -> bool:
         """Whether the client has sent something that the node has not got round to."""
-        return self.has_kept or self._has_bytes_in_kernel
+        return self.has_buffered or self._has_bytes_in_kernel
 
     @property
-    def has_kept(self) -> bool:
+    def has_buffered(self) -> bool:
         """Whether it has read something that it has not passed on."""
         return bool(self._buffered or self._has_eof)
 

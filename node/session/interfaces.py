@@ -90,7 +90,7 @@ class NodeInterface(Protocol):
 
     def leads(self, group: int) -> bool: ...
 
-    def sibling_with(self, group: int) -> int:
+    def sibling_with_replica(self, group: int) -> int:
         """The number of another process of this node that has a replica of a group of queues. 0: there is none."""
 
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:

@@ -31,7 +31,7 @@ class TwoProcesses(Broker):
             shell.listener.handover_port = _Port(self)
 
     def services(self, core: NodeCore) -> list[Service]:
-        core.sibling_with = lambda group: (
+        core.sibling_with_replica = lambda group: (
             SECOND if core.node_id == FIRST and 0 < group <= core.shard_count else 0
         )
         return [Handovers(core.frontend), *super().services(core)]

@@ -124,7 +124,7 @@ class Loopback:
         """All groups, or none."""
         return self.is_leader
 
-    def sibling_with(self, group: int) -> int:
+    def sibling_with_replica(self, group: int) -> int:
         return 0
 
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:

@@ -532,7 +532,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
 
         Where a server decides the permissions, its answers come first. A fanout that `is_paused` needs only room.
         """
-        session, is_current, has_met = self.session, False, False
+        session, is_current, has_awaited_handover = self.session, False, False
         while done < len(runs):
             if first_seq:
                 first_seq += sum([count for _, count, _ in runs[:done]])
@@ -540,9 +540,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self._deferred_bytes = charged_bytes(runs)
             if is_paused:
                 yield from fanout_window_of(self).wait(self, session)
-            elif session.opening is not None and not has_met:
-                has_met = True
-                yield from session.opening.meet(self, first_group_of(self, runs[0]))
+            elif session.opening is not None and not has_awaited_handover:
+                has_awaited_handover = True
+                yield from session.opening.await_handover(self, first_group_of(self, runs[0]))
             elif session.grant is None or is_decided(
                 session, partial(prefetch_permissions, session, runs[:1])
             ):

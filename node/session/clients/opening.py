@@ -81,7 +81,7 @@ class Opening(ABC):
         """What the original has made at this point."""
 
     @abstractmethod
-    def meet(self, task: Task, group: int) -> Script:
+    def await_handover(self, task: Task, group: int) -> Script:
         """A request is about to use a queue of this group. Its script goes on in one process only."""
 
 
@@ -149,11 +149,11 @@ class Original(Opening):
         self.transcript.results.setdefault(name, deque()).append(made)
         return made
 
-    def meet(self, task: Task, group: int) -> Script:
+    def await_handover(self, task: Task, group: int) -> Script:
         if task in self._recording:
             return
         if not self.is_waiting:
-            self.process = 0 if self.is_spoilt else self._session.node.sibling_with(group)
+            self.process = 0 if self.is_spoilt else self._session.node.sibling_with_replica(group)
             if not self.process:
                 self._spoil()
                 return
@@ -190,6 +190,6 @@ class Copy(Opening):
         result: T = self.transcript.results[name].popleft()
         return result
 
-    def meet(self, task: Task, group: int) -> Script:  # noqa: ARG002 - the original has chosen
+    def await_handover(self, task: Task, group: int) -> Script:  # noqa: ARG002 - the original has chosen
         self.is_waiting = True
         yield from task.wait(self.decided)

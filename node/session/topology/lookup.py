@@ -95,7 +95,7 @@ def find_queue(
         if isinstance(result, AmqpError):
             raise result
     if (opening := session.opening) is not None:
-        yield from opening.meet(script, result.group)
+        yield from opening.await_handover(script, result.group)
         if session.opening is not opening:  # it has waited, and the queue may have changed
             return (yield from find_queue(script, name, is_deferred=is_deferred))
     record = yield from await_move(script, result)

@@ -56,7 +56,7 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     yield from _await_shards(session, vhost)
     if session.opening is not None:  # a clean session has no queue in a shard
         has_queue = packet.client_id and session.expiry_s
-        yield from session.opening.meet(session.script, session.home if has_queue else 0)
+        yield from session.opening.await_handover(session.script, session.home if has_queue else 0)
     check_vhost(session, vhost)
     if packet.client_id and not session.is_internal:
         yield from _check_client_id(session, vhost)
