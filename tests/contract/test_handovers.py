@@ -14,6 +14,7 @@ from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects
 from tests.contract.two_processes import FIRST, SECOND, TwoProcesses
+from tests.node.parts import context_of
 from tests.sim.cutovers import counts_of
 
 IS_CLEAN_MQTT = {each for each in dialects() if each.protocol == "mqtt" and each.variant != "persistent"}
@@ -129,7 +130,7 @@ def test_permission_that_ends_meanwhile_holds_in_the_other_process(
     client = publisher_of(node)
     node.permit(write="^$")
     node.answer()
-    assert stored(node, store.uid) == 0 or node.dialect.protocol == "stream"
+    assert stored(node, store.uid) == 0
     assert (client.publish(), stored(node, store.uid)) == (REFUSED, 0)
     caplog.clear()
 
@@ -161,6 +162,18 @@ def test_copy_that_would_answer_otherwise_is_discarded(
 
     monkeypatch.setattr(node, "offer", with_other_output)
     assert (publisher_of(node).outcome, node.connections(), stored(node, store.uid)) == (DONE, (1, 0), 1)
+
+
+def test_client_stays_during_an_alarm(node: TwoProcesses) -> None:
+    """A tunnel would read on, although the client is blocked."""
+    store, node.is_held = node.add_store(), True
+    client = publisher_of(node)
+    pressure = context_of(node.cores[FIRST].frontend).pressure
+    pressure.shortage = "low on memory"
+    node.answer()
+    pressure.shortage = None
+    node.wait()
+    assert (client.outcome, node.connections(), stored(node, store.uid)) == (DONE, (1, 0), 1)
 
 
 def limit_connections(node: TwoProcesses, _patch: pytest.MonkeyPatch) -> None:

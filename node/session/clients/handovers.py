@@ -116,7 +116,12 @@ class Handovers(Service):
         self._context.outputs.append(Offer(session.conn, original.process, offered))
 
     def _is_movable(self, session: ClientSession, original: Original) -> bool:
-        """The events of a connection name its process, so one that may have caused any stays."""
+        """The events of a connection name its process, so one that may have caused any stays.
+
+        So does each client during an alarm: a tunnel would read more of a blocked publisher than the alarm allows.
+        """
+        if self._context.pressure.shortage is not None:
+            return False
         is_ending = session.ended or session.has_hung_up or session.core.state in ENDING_STATES
         has_events = self._context.node.metadata.topology.has_event_bindings
         is_bound = session.has_metadata_state or has_events
