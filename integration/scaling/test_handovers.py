@@ -285,11 +285,15 @@ class _WantsHeartbeats(queue_drivers.Stomp):
 
 @pytest.mark.long
 @pytest.mark.timeout(180)
-def test_a_blocked_publisher_behind_a_tunnel_is_held_back_and_can_leave(tmp_path: Path) -> None:
+@pytest.mark.parametrize("cause", ["limit", "alarm"])
+def test_a_blocked_publisher_behind_a_tunnel_is_held_back_and_can_leave(tmp_path: Path, cause: str) -> None:
     """The node learns that it has gone when a heartbeat fails."""
 
+    def has_disk_alarm(node: Node) -> bool:
+        return any(each["name"] == "disk" for each in node.status()["alarms"])
+
     async def flood(connection: Connection, queue: str) -> None:
-        for _ in range(40):
+        for _ in range(300):
             connection.driver.publish(Message(queue, LARGE), is_confirmed=True)
             await asyncio.wait_for(connection.flush(), 2)
 
@@ -299,13 +303,15 @@ def test_a_blocked_publisher_behind_a_tunnel_is_held_back_and_can_leave(tmp_path
         async with stranger(cluster, TLS, _WantsHeartbeats, home) as connection:
             await subscribe(connection, queue)
             await echo(connection, queue, LARGE)  # which it does not acknowledge
-            node.api("PUT", "vhost-limits/%2F/max-stored-bytes", {"value": 1000})
+            if cause == "limit":
+                node.api("PUT", "vhost-limits/%2F/max-stored-bytes", {"value": 1000})
             with pytest.raises(TimeoutError):
                 await flood(connection, queue)
+            assert await until(lambda: has_disk_alarm(node) == (cause == "alarm"))
             assert process_of(node, connection.port) == home
         assert await until(lambda: not row_of(node, connection.port))
 
-    with AllPorts(tmp_path, 1, 2) as cluster:
+    with AllPorts(tmp_path, 1, 2, store_size_bytes_max="600MiB", disk_free_bytes_min="240MiB") as cluster:
         cluster.wait_settled()
         asyncio.run(run(cluster))
 
