@@ -10,6 +10,7 @@ the state machines are recorded, and after the run a new replica repeats each lo
 they run, against what their kind states with the limits of the seed.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -274,14 +275,17 @@ class _Counts(NamedTuple):
     """What a machine has between two steps. The metadata has no queues."""
 
     by_queue: dict[int, tuple[int, ...]]
+    unacked_by_consumer: dict[int, Counter[Any]]
     slices_left: int
 
     @classmethod
     def of(cls, machine: Any) -> _Counts:
         if not isinstance(machine, QueueMachine):
-            return cls({}, engine.ASSIGN_SLICES_MAX)
-        by_queue = {uid: _counts_of(queue) for uid, queue in machine.stored_queues().items()}
-        return cls(by_queue, machine._engine.slices_left)
+            return cls({}, {}, engine.ASSIGN_SLICES_MAX)
+        queues = machine.stored_queues().items()
+        by_queue = {uid: _counts_of(queue) for uid, queue in queues}
+        unacked = {uid: _unacked_by_consumer(queue) for uid, queue in queues}
+        return cls(by_queue, unacked, machine._engine.slices_left)
 
     @property
     def largest(self) -> int:
@@ -299,9 +303,18 @@ class _Counts(NamedTuple):
                 sub, before.by_queue.get(uid, nothing), self.by_queue.get(uid, nothing), strict=False
             )
             released = min(max(delayed, 0), engine.DUE_RUNS_PER_APPLY_MAX)
-            returned = RETURN_ITEMS * (max(unacked, 0) + released)
+            returned = RETURN_ITEMS * (max(unacked, self._taken_back_since(before, uid)) + released)
             most = max(most, abs(ready + unacked + delayed) + returned + sum(map(abs, others)))
         return most + min(max(before.slices_left - self.slices_left, 0), engine.ASSIGN_SLICES_MAX)
+
+    def _taken_back_since(self, before: _Counts, uid: int) -> int:
+        """The queue's own counts do not show a delivery that goes to another consumer in the same step."""
+        earlier, later = (each.unacked_by_consumer.get(uid, Counter()) for each in (before, self))
+        return (earlier - later).total()
+
+
+def _unacked_by_consumer(queue: Queue) -> Counter[Any]:
+    return Counter({key: consumer.unacked for key, consumer in queue.consumers.by_key.items()})
 
 
 def _counts_of(queue: Queue) -> tuple[int, ...]:
