@@ -121,6 +121,8 @@ class Clock:
             if at_ms >= oldest_ms
         }
         clocks = sorted((by_node | {self._own_name: 0}).values())
+        if len(clocks) == 1 < self._majority:  # it hears only its own processes, which tell it nothing
+            return
         reached = clocks[max(0, len(clocks) - self._majority)]
         # Without hysteresis, a clock at the threshold would make its logs leap by a second and wait, again and again.
         close_ms = SKEW_TOLERANCE_MS // 2 if self.ahead_ms else SKEW_TOLERANCE_MS

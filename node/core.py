@@ -352,7 +352,8 @@ class NodeCore:
         return self.host.roster.shard_count
 
     def cluster_ms(self) -> int:
-        return self.host.transients.own.time.now()
+        """It is the node's own clock until the node has heard another."""
+        return self.host.transients.own.time.now() or self.clock.ts
 
     def applied_index(self, group: int) -> int:
         return self.relayed[group].cursor if group in self.relayed else self.host.groups[group].begun

@@ -26,7 +26,7 @@ class Transients:
         peers: Mapping[int, Peer],
         open_turn: OpenTurn,
     ) -> None:
-        self.own = TransientGroup(machine, node, epoch, LogTime(clock, clock.now_ms), open_turn.budget)
+        self.own = TransientGroup(machine, node, epoch, LogTime(clock), open_turn.budget)
         self.proxies: dict[int, TransientProxy] = {}
         self.dirty_proxies: dict[int, TransientProxy] = {}
         self._clock = clock

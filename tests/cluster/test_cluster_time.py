@@ -55,6 +55,16 @@ def test_the_processes_of_a_node_have_one_clock(own: int) -> None:
     assert clock.ts == NOW
 
 
+def test_node_that_hears_only_its_own_processes_keeps_the_clusters_time() -> None:
+    clock = Clock(NOW + HOUR)
+    clock.set_nodes(3, {1: "n1", 2: "n2", 3: "n3", 4: "n1"}, 1)
+    clock.observe(2, NOW)
+    for passed_ms in range(0, 2 * SAMPLE_AGE_MS_MAX, 500):
+        clock.observe(4, NOW + HOUR + passed_ms)
+        clock.advance(NOW + HOUR + passed_ms)
+        assert clock.ts == NOW + passed_ms
+
+
 def test_clock_that_fell_silent_has_no_say() -> None:
     """Two clocks that agree are a majority, until one of them was not heard for too long."""
     clock = received(HOUR, HOUR)

@@ -331,6 +331,8 @@ class Run:
         if sim.process is None:
             return
         core = self.cluster.cores[sim.id]
+        transient = core.host.transients.own
+        self.clocks.check(transient.id, transient.time.last_ts)
         for group in groups_of(core).values():
             if group.is_quiescent and not (group.is_settled() or sim.disk.is_full or group.raft.log.damaged):
                 raise Violation("work without ticks", f"group {group.id} is quiescent on n{sim.id}")

@@ -55,6 +55,16 @@ def test_the_end_of_a_filter_that_a_peer_never_had_leaves_nothing_there() -> Non
     assert context_of(core).topics.remote[2] == {}
 
 
+@pytest.mark.parametrize("error_ms", [3_600_000, -3_600_000])
+def test_one_wrong_clock_lets_no_message_expire_early(error_ms: int) -> None:
+    """The subscriber's node has started with that clock."""
+    fleet = Fleet(walls_ms={1: error_ms, 2: 0, 3: 0})
+    reader, writer = fleet.persistent("reader", node=1), fleet.connect(node=2)
+    reader.subscribe(("t", 1))
+    writer.publish("t", b"fresh", qos=1, properties={"message_expiry": 60})
+    assert [(each.payload, each.get("message_expiry")) for each in reader.take()] == [(b"fresh", 60)]
+
+
 def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:
     fleet = Fleet()
     reader, writer = fleet.persistent("reader", properties={"receive_maximum": 1}), fleet.connect()

@@ -1,5 +1,6 @@
 """MQTT clients of a simulated cluster. Each call lets the cluster come to rest."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from cluster.types import METADATA_GROUP
@@ -51,11 +52,25 @@ class Device:
 
 
 class Fleet:
-    def __init__(self, nodes: int = 3, *, shards: int = 3, upgraded_from: int = 0, **options: Any) -> None:
+    def __init__(
+        self,
+        nodes: int = 3,
+        *,
+        shards: int = 3,
+        upgraded_from: int = 0,
+        walls_ms: Mapping[int, int] | None = None,
+        **options: Any,
+    ) -> None:
         """`upgraded_from`: the version of each node until its first restart."""
         limits = Limits(silent_ms_max=GRACE_MS, mqtt=MqttOptions(**options))
         self.cluster = SimCluster(
-            1, nodes, shards, limits=limits, is_upgraded=upgraded_from > 0, old_version=upgraded_from
+            1,
+            nodes,
+            shards,
+            limits=limits,
+            walls_ms=walls_ms,
+            is_upgraded=upgraded_from > 0,
+            old_version=upgraded_from,
         )
         self.cores, self.world = self.cluster.cores, self.cluster.world
         self._count = 0
