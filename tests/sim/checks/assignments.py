@@ -153,7 +153,7 @@ class Assignments:
         is_out_of_sight = (
             rules.is_ordered and not rules.is_fair and len(queue.base.returned) > key_order.LOOK_AHEAD_RUNS
         )
-        if queue.uid not in machine._engine.unfinished and not is_out_of_sight:
+        if queue.uid not in machine._engine.unfinished and not is_out_of_sight and not _awaits_parking(queue):
             places = _places(queue, machine)
             notes.append(lambda: self._checks.check_idle(self._contents(gid, places)))
 
@@ -173,6 +173,15 @@ class Assignments:
 @lru_cache(256)
 def rules_of(arguments: bytes) -> Rules:
     return Rules.of(decode_table(arguments) if arguments else {})
+
+
+def _awaits_parking(queue: Queue) -> bool:
+    """A queue that becomes fair with a backlog has no keys to choose from until its leader has admitted the first."""
+    return (
+        queue.settings.is_fair
+        and queue.kind.order.rekeying is key_order.KeyBackfill.AHEAD
+        and all(key_order.awaits_backfill(queue, run) for run in ready_runs(queue))
+    )
 
 
 def _places(queue: Queue, machine: QueueMachine) -> Places:
