@@ -86,10 +86,12 @@ def texts() -> dict[Path, str]:
         ".ruff_cache",
         ".hypothesis",
     }
-    found = {}
+    found, results = {}, ROOT / "bench/results"
     for folder, inner, names in os.walk(ROOT):
         inner[:] = [each for each in inner if each not in skipped and not each.endswith(".egg-info")]
         for file in (Path(folder, each) for each in names):
+            if file.is_relative_to(results) and file.name != "published.json":
+                continue
             if file.suffix in TEXT_SUFFIXES or file.name in ("Makefile", "Dockerfile", "run"):
                 found[file] = file.read_text(errors="replace")
     return found
