@@ -18,7 +18,7 @@ from node.broker.queues.moves.states import MoveStates
 from node.broker.version import NEWEST, Behaviour
 from node.message.field_types import Table
 from tests.amqp_client import Received
-from tests.node.parts import groups_of, handles_of, host_of, replica_at
+from tests.node.parts import groups_of, handles_of, host_of, replica_at, transients_of
 from tests.sim.checks import calm, relay
 from tests.sim.checks.books import check_books
 from tests.sim.checks.exits import ExitChecks
@@ -331,7 +331,7 @@ class Run:
         if sim.process is None:
             return
         core = self.cluster.cores[sim.id]
-        transient = core.host.transients.own
+        transient = transients_of(core).own
         self.clocks.check(transient.id, transient.time.last_ts)
         for group in groups_of(core).values():
             if group.is_quiescent and not (group.is_settled() or sim.disk.is_full or group.raft.log.damaged):
