@@ -32,7 +32,7 @@ var subjects = map[string]subject{
 }
 
 func main() {
-	timeout := flag.Duration("timeout", time.Minute, "how long the search may take")
+	timeout := flag.Duration("timeout", time.Minute, "how long a search may take")
 	flag.Parse()
 	if err := checkFile(flag.Arg(0), *timeout); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -52,6 +52,10 @@ func checkFile(path string, timeout time.Duration) error {
 	chosen, isKnown := subjects[recorded.Subject]
 	if !isKnown {
 		return errors.New("there is no model for the subject " + recorded.Subject)
+	}
+	if chosen.fitsByGuess(recorded.Operations, timeout) {
+		fmt.Println("ok")
+		return nil
 	}
 	model, steps := chosen.prepare(recorded.Operations)
 	result, info := porcupine.CheckOperationsVerbose(model, steps, timeout)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -107,6 +108,10 @@ var cases = []struct {
 		1 2 3 get 1 ok 1
 		1 2 0 requeue 1 ?
 		2 6 7 get 2 ok 1`},
+	{"a get without an answer may have taken a message", "get", true, `
+		1 0 1 publish 1 ok
+		1 2 0 get 1 ?
+		2 4 5 get 2 empty`},
 	{"a first get sets nothing aside", "get", false, `
 		1 0 1 publish 1 ok
 		1 2 3 publish 2 ok
@@ -142,11 +147,35 @@ const threeMessagesAndTwoGets = `
 func TestModels(t *testing.T) {
 	for _, each := range cases {
 		t.Run(each.name, func(t *testing.T) {
-			model, steps := subjects[each.subject].prepare(parse(t, each.subject, each.history))
-			if fits := porcupine.CheckOperations(model, steps); fits != each.fits {
+			chosen, operations := subjects[each.subject], parse(t, each.subject, each.history)
+			if fits := porcupine.CheckOperations(chosen.prepare(operations)); fits != each.fits {
 				t.Errorf("the history fits: %v, want %v", fits, each.fits)
 			}
+			if !each.fits && chosen.fitsByGuess(operations, 0) {
+				t.Error("the guess fits")
+			}
 		})
+	}
+}
+
+func TestGuessKeepsAnswersAndWhatGivesMessagesBack(t *testing.T) {
+	operations := parse(t, "get", `
+		1 0 1 publish 1 ok
+		1 2 3 get 1 ok 1
+		1 4 0 get-again 1 ?
+		1 2 0 requeue 1 ?
+		1 5 0 get 2 ?
+		1 2 0 requeue 2 ?
+		2 6 7 get 3 redelivered 1
+		2 8 9 ack 3 ok
+		2 10 0 get 3 ?
+		2 8 0 requeue 3 ?`)
+	want := []operation{operations[0], operations[1], operations[3], operations[6], operations[7]}
+	if got := withoutLostGets(operations); !slices.Equal(got, want) {
+		t.Error(got)
+	}
+	if !fifoQueue.fitsByGuess(operations, 0) {
+		t.Error("the guess does not fit")
 	}
 }
 

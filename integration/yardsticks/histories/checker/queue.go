@@ -33,6 +33,29 @@ var fifoQueue = subject{
 		DescribeState: func(state any) string { return fmt.Sprintf("%+v", state) },
 	},
 	steps: withoutUnseenPublishes,
+	guess: withoutLostGets,
+}
+
+// withoutLostGets guesses that no get without an answer took effect, as on a node that is cut off.
+// A lost connection then gives something back only if an answer has brought it a message.
+func withoutLostGets(operations []operation) []operation {
+	isHolding := map[int]bool{}
+	var kept []operation
+	for _, op := range operations {
+		isNeeded := true
+		switch op.Action {
+		case "get", "get-again":
+			isNeeded = op.isAnswered()
+			isHolding[op.Argument] = isHolding[op.Argument] || op.Value != 0
+		case "ack", "requeue":
+			isNeeded = op.isAnswered() || isHolding[op.Argument]
+			isHolding[op.Argument] = isHolding[op.Argument] && !op.isAnswered()
+		}
+		if isNeeded {
+			kept = append(kept, op)
+		}
+	}
+	return kept
 }
 
 // withoutUnseenPublishes decides that a publish without an answer never took effect, if nobody got its message.

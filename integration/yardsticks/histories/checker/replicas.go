@@ -62,7 +62,7 @@ func onReplicas(step rule) subject {
 			return fmt.Sprintf("versions %v, nodes at %v", state.(*replicas).versions, state.(*replicas).reached)
 		},
 	}
-	return subject{model.ToModel(), inTwoSteps}
+	return subject{model: model.ToModel(), steps: inTwoSteps}
 }
 
 // isQuestion holds for a read, and for a change that was refused.

@@ -3,6 +3,7 @@ package main
 import (
 	"hash/maphash"
 	"slices"
+	"time"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -11,6 +12,18 @@ import (
 type subject struct {
 	model porcupine.Model
 	steps func([]operation) []operation
+	// guess, if set, leaves out those operations without an answer that probably never took effect.
+	guess func([]operation) []operation
+}
+
+// fitsByGuess spares a search that grows with each operation without an answer.
+// Any of those may never take effect, so a history fits if its guess does. A wrong guess decides nothing.
+func (s subject) fitsByGuess(operations []operation, timeout time.Duration) bool {
+	if s.guess == nil {
+		return false
+	}
+	model, steps := s.prepare(s.guess(operations))
+	return porcupine.CheckOperationsTimeout(model, steps, timeout) == porcupine.Ok
 }
 
 // ended is the state after the last answer.
