@@ -121,11 +121,10 @@ class QueueChecks:
                 self._open_windows[key] = max(self._open_windows.get(key, 0), consumer.window)
             elif consumer.window:
                 self._open_windows[key] = consumer.window
+            else:  # if it is new, it was attached, served and closed since the last check
+                self._open_windows.setdefault(key, consumer.unacked)
             # Messages may still lie ahead that were assigned before fewer were to.
-            if (
-                consumer.attached
-                and consumer.unacked > self._open_windows.get(key, 0) + read_ahead.READ_AHEAD_MAX
-            ):
+            if consumer.attached and consumer.unacked > self._open_windows[key] + read_ahead.READ_AHEAD_MAX:
                 raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
     def _bodies(self, sim: SimNode, group: Group) -> None:
