@@ -176,7 +176,7 @@ def rules_of(arguments: bytes) -> Rules:
 
 
 def _awaits_parking(queue: Queue) -> bool:
-    """A queue that becomes fair with a backlog has no keys to choose from until its leader has admitted the first."""
+    """A fair queue whose backlog must be keyed anew has no keys to choose from until its leader admits the first."""
     return (
         queue.settings.is_fair
         and queue.kind.order.rekeying is key_order.KeyBackfill.AHEAD
