@@ -33,7 +33,7 @@ def parse_options() -> argparse.Namespace:
     add = parser.add_argument
     add("--broker", choices=("warren", "rabbitmq"), default="warren", help="RabbitMQ must be on the PATH")
     add("--run", choices=RUNS, metavar="NAME", help=f"play only one of {', '.join(RUNS)}")
-    add("--planted", choices=PLANTED, help="give Warren's nodes a bug, which a short run must find")
+    add("--planted", choices=PLANTED, help="give Warren's nodes a bug, which one run must find")
     add("--seconds", type=int, metavar="N", help=f"how long the clients of a run work; default: {SECONDS}")
     add("--seed", type=int, metavar="N", help="draws the partitions and the operations; default: a new one")
     add("--counts", type=Path, metavar="FILE", help="write the sums over all runs there, in JSON")

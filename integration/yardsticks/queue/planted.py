@@ -1,4 +1,4 @@
-"""Bugs that only a partition shows, each with a short run that finds it. They use public names only."""
+"""Bugs that only a partition shows, each with a run that finds it. They use public names only."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
@@ -43,8 +43,11 @@ class Planted(NamedTuple):
         return f"{__name__}:{self.plant.__name__}"
 
 
+PARTITION_S = 40
+"""These bugs do harm only when the others give up a node. On a busy machine, they may wait 35 s before they do."""
+
 PLANTED = {
-    "early-confirm": Planted(confirm_early, Run("random-node", 10, "subscribed"), 30),
+    "early-confirm": Planted(confirm_early, Run("random-node", PARTITION_S, "subscribed"), 45),
     # A consumer may hold nothing when it is cut off, so this run cuts off eight.
-    "no-requeue": Planted(keep_lost_consumers, Run("random-halves", 10, "subscribed"), 72),
+    "no-requeue": Planted(keep_lost_consumers, Run("random-halves", PARTITION_S, "subscribed"), 240),
 }
