@@ -5,7 +5,7 @@ A message is known by its body.
 """
 
 from collections import defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Any, NamedTuple
@@ -65,6 +65,12 @@ class Requests:
     def make(self, request: Request, queue: str, body: bytes | None = None) -> None:
         """Without a body, it is for any message of the queue."""
         self._made.add((request, queue, body and name_of(body)))
+
+    def narrow(self, request: Request, queue: str, bodies: Iterable[bytes]) -> None:
+        """One that was for any message of the queue now holds only for these."""
+        self._made.remove((request, queue, None))
+        for body in bodies:
+            self.make(request, queue, body)
 
     def make_for_all(self, request: Request, prefix: str) -> None:
         """For the queues that the broker names itself."""

@@ -94,6 +94,7 @@ class Subscriber(MqttClient):
         self.spans: dict[str, Span] = {}
         self._by_identifier: list[Span] = []
         self._asked = ""  # the filter of the request that has no answer yet
+        self._has_suback = self._has_lost_first_subscribe = False
         if group is not None:
             self.queues += map(share_queue_name, filters)
         if self.receiver.qos == 0:
@@ -134,6 +135,9 @@ class Subscriber(MqttClient):
         if packet.kind == "SUBACK":
             require(packet.reasons == [self.receiver.qos], "subscription refused", f"{self.name}: {packet}")
             self.history.subscribed(self.spans[asked])
+            if self._has_lost_first_subscribe and not (self._has_suback or self.is_stopped):
+                self.run.cluster.requests.narrow(Request.DELETE, self.queues[0], self.history.messages)
+            self._has_suback = True
             # A session that may expire is owed nothing. A share is owed messages for its steady member.
             is_passing = 0 < self.expiry_s < KEPT_S or (self.group is not None and self.is_fickle)
             if is_passing:
@@ -147,6 +151,10 @@ class Subscriber(MqttClient):
         for topic_filter, span in list(self.spans.items()):
             if self.expiry_s != KEPT_S or not span.is_acked:
                 self._end(topic_filter)
+        if self._asked and not self._has_suback and self.expiry_s == KEPT_S:
+            # The next connection may undo this SUBSCRIBE, with the queue that it has made and filled.
+            self._has_lost_first_subscribe = True
+            self.run.cluster.requests.make(Request.DELETE, self.queues[0])
         self._asked = ""
 
     def take(self, message: Message, packet: Packet) -> None:
