@@ -128,7 +128,7 @@ def test_a_pause_a_change_and_the_deletion(hub: Hub, version: str) -> None:
         hub.set(remote.uri, "t/#", **keys)
         hub.node.api("DELETE", f"links/%2F/mqtt-bridge/{hub.name}/pause")
         assert near.payloads(len(sent)) == far.payloads(len(sent)) == sent
-        hub.expect(forwarded=100, dropped=1)
+        hub.expect(forwarded=101, dropped=0)  # also the message that waited for the removed filter
         nobody = "No matching subscribers"
         assert far.publish("old", b"x") == near.publish(f"{hub.name}/old", b"x") == nobody
         hub.delete()
