@@ -6,6 +6,7 @@ them must never change without a behaviour version.
 """
 
 import json
+import sys
 from collections.abc import Callable
 from enum import IntEnum
 from functools import partial
@@ -106,9 +107,12 @@ class Condition(NamedTuple):
         return changes.command(ChangeKind.CONDITION, 0, len(parts), *self.subject, *etags) + parts
 
     @classmethod
-    def decode(cls, fields: list[Any]) -> tuple[Self, int]:
-        """From the fields of its command. Also returns how many commands it guards."""
+    def decode(cls, fields: list[Any]) -> tuple[Self | None, int]:
+        """From the fields of its command; None for an unknown kind. Also returns how many commands it guards."""
         _, count, kind, vhost, name, part, if_match, if_none_match = fields
+        count = min(count, sys.maxsize)
+        if kind not in Kind:
+            return None, count
         subject = Subject(Kind(kind), vhost, name, part)
         return cls(subject, tuple(if_match.split()), tuple(if_none_match.split())), count
 

@@ -18,7 +18,7 @@ from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.broker.metadata.audit.commands import PREFIX_COMMAND_KINDS
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
-from node.broker.metadata.conditions import Condition
+from node.broker.metadata.conditions import Condition, ConditionFailed
 from node.broker.metadata.effects import QueueEndReason, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
@@ -199,7 +199,7 @@ class MetadataMachine(MetadataParts):
     ) -> None:
         """If a condition fails, take the commands that it guards out of `commands`, and answer them."""
         condition, count = Condition.decode(fields)
-        failure = condition.failure(self, meta.ts)
+        failure = condition.failure(self, meta.ts) if condition else ConditionFailed("no such kind of object")
         if failure is None:
             return
         self.audit.clear_actor_and_detail()

@@ -9,6 +9,7 @@ from cluster.types import TRANSIENT_GROUP_BASE
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata import changes as commands
+from node.broker.metadata.conditions import Kind
 from node.broker.metadata.effects import QueueDeleted, QueueEndReason, VhostDeleted
 from node.broker.metadata.machine import MetadataMachine
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, message, names, owner, queue
@@ -267,6 +268,15 @@ def test_apply_is_total_for_any_bytes_in_the_fields(kind: int, data: st.DataObje
     driver.run((bytes([kind]) + len(body).to_bytes(4, "big") + body,))
     assert len(list(driver.machine.topology.bindings("/"))) <= 2
     assert driver.machine.checkpoint(full=True)
+
+
+@pytest.mark.parametrize("kind", [0, *Kind, len(Kind) + 1])
+def test_condition_with_any_fields_fails_what_it_guards(kind: int) -> None:
+    driver = MetadataDriver()
+    fields = (0, (1 << 64) - 1, kind, "/", "\udcff", "\udcff", '"other"', "")
+    body = commands.pack_fields(commands.FIELD_FORMATS[commands.ChangeKind.CONDITION], fields)
+    driver.run((bytes([commands.ChangeKind.CONDITION]) + len(body).to_bytes(4, "big") + body,), queue("q"))
+    assert driver.machine.topology.queue("/", "q") is None
 
 
 TEXT = st.text(st.characters(codec="utf-8"), max_size=8) | st.sampled_from(
