@@ -72,7 +72,7 @@ test("a node dies, others lead its shards, and the page says what to do until it
   await page.getByText("No alarms.").waitFor();
   await page.getByRole("link", { name: "Cluster", exact: true }).click();
   await page.getByText("All replicas are up.").waitFor();
-  await page.getByRole("row").filter({ hasText: VICTIM }).getByRole("cell", { name: /^\d+%$/ }).waitFor();
+  await page.getByRole("row").filter({ hasText: VICTIM }).getByRole("cell", { name: /^\d+%$/ }).first().waitFor();
   await control("kill");
   const alarms = page.locator(".alarms");
   await alarms.locator("summary").getByText(new RegExp(`${VICTIM} is (unreachable|down)`)).click();
