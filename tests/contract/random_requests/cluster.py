@@ -146,12 +146,14 @@ class LateCluster(SimCluster):
                 changes.set_permissions(0, user, VHOST, pattern, pattern, ALLOWED),
                 changes.set_topic_permission(0, user, VHOST, "amq.topic", ALLOWED, ALLOWED),
             )
-        flags = {"durable": True, "exclusive": False, "auto_delete": False, "session": 0}
         for number, (name, arguments) in enumerate(QUEUES.items()):
-            group = 1 + number % SHARDS
-            self.change(changes.declare_queue(0, VHOST, name, arguments=arguments, group=group, **flags))
+            self.declare(name, arguments, group=1 + number % SHARDS)
         for name, exchange in BINDINGS:
             self.change(changes.bind_queue(0, VHOST, name, exchange, "t.a", {}, session=0))
+
+    def declare(self, name: str, arguments: dict[str, Any], *, group: int) -> None:
+        flags = {"durable": True, "exclusive": False, "auto_delete": False, "session": 0}
+        self.change(changes.declare_queue(0, VHOST, name, arguments=arguments, group=group, **flags))
 
     # Late groups
 

@@ -66,7 +66,7 @@ def _play(cluster: LateCluster, rng: Random, connect: Callable[[], RandomClient]
     for client in everyone:
         client.has_hung_up = True
         client.drop()
-    operator.delete_full_target()
+    operator.free_dead_letters()
     _await_none(cluster, "something is left", lambda: _leftovers(cluster))
     if cluster.faults:
         _await_none(cluster, "a session stays in memory", lambda: _reached_sessions(cluster))

@@ -50,8 +50,10 @@ class Operator:
         while self._repairs:
             self._repairs.pop(0)()
 
-    def delete_full_target(self) -> None:
-        """Dead letters would wait for it, and so would the script that forwards them."""
+    def free_dead_letters(self) -> None:
+        """They would wait for a route or for a full target, and so would the scripts that forward them."""
+        self._cluster.declare("letters", {}, group=1)
+        self._cluster.change(changes.bind_queue(0, VHOST, "letters", "amq.fanout", "", {}, session=0))
         if record := self._cluster.cores[1].metadata.topology.queue(VHOST, "tight"):
             self._delete(record)
 
