@@ -8,17 +8,15 @@ from tests.sweeps import IS_WHOLE
 
 pytestmark = pytest.mark.plants_faults
 
-SEEDS = range(300 if IS_WHOLE else 1)
-
 
 @pytest.mark.starts_early
-@pytest.mark.timeout(120 + 4 * len(SEEDS))
+@pytest.mark.timeout(1_200 if IS_WHOLE else 120)
 @pytest.mark.parametrize(
     "protocols", [[each] for each in PROTOCOLS] if IS_WHOLE else [PROTOCOLS], ids="-".join
 )
 def test_exception_at_each_wait_ends_only_its_owner(protocols: list[str]) -> None:
     planter = Planter(stride=1 if IS_WHOLE else 15)
-    for seed in SEEDS:
+    for seed in range(300 if IS_WHOLE else 1):
         for protocol in protocols:
             planter.play(protocol, seed)
     assert {site.is_resumed for site in planter.done} == {False, True}
