@@ -94,7 +94,7 @@ class Subscriber(MqttClient):
         self.spans: dict[str, Span] = {}
         self._by_identifier: list[Span] = []
         self._asked = ""  # the filter of the request that has no answer yet
-        self._has_suback = self._has_lost_first_subscribe = False
+        self._has_queue = self._has_lost_first_subscribe = False
         if group is not None:
             self.queues += map(share_queue_name, filters)
         if self.receiver.qos == 0:
@@ -135,13 +135,17 @@ class Subscriber(MqttClient):
         if packet.kind == "SUBACK":
             require(packet.reasons == [self.receiver.qos], "subscription refused", f"{self.name}: {packet}")
             self.history.subscribed(self.spans[asked])
-            if self._has_lost_first_subscribe and not (self._has_suback or self.is_stopped):
-                self.run.cluster.requests.narrow(Request.DELETE, self.queues[0], self.history.messages)
-            self._has_suback = True
+            self._note_queue()
             # A session that may expire is owed nothing. A share is owed messages for its steady member.
             is_passing = 0 < self.expiry_s < KEPT_S or (self.group is not None and self.is_fickle)
             if is_passing:
                 self.history.end(self.spans[asked])
+
+    def _note_queue(self) -> None:
+        """A SUBACK or a delivery shows that the session has its queue, which must stay from now on."""
+        if self._has_lost_first_subscribe and not (self._has_queue or self.is_stopped):
+            self.run.cluster.requests.narrow(Request.DELETE, self.queues[0], self.history.messages)
+        self._has_queue = True
 
     def _end(self, topic_filter: str) -> None:
         if (span := self.spans.pop(topic_filter)) in self.history.spans:
@@ -151,7 +155,7 @@ class Subscriber(MqttClient):
         for topic_filter, span in list(self.spans.items()):
             if self.expiry_s != KEPT_S or not span.is_acked:
                 self._end(topic_filter)
-        if self._asked and not self._has_suback and self.expiry_s == KEPT_S:
+        if self._asked and not self._has_queue and self.expiry_s == KEPT_S:
             # The next connection may undo this SUBSCRIBE, with the queue that it has made and filled.
             self._has_lost_first_subscribe = True
             self.run.cluster.requests.make(Request.DELETE, self.queues[0])
@@ -159,6 +163,7 @@ class Subscriber(MqttClient):
 
     def take(self, message: Message, packet: Packet) -> None:
         assert self.socket is not None
+        self._note_queue()
         where = f"{message} at {self.name}"
         require(packet.qos == min(message.qos, self.receiver.qos), "wrong QoS", f"{where}: {packet.qos}")
         if self.group is not None or 0 < self.expiry_s < KEPT_S:
