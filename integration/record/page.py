@@ -21,9 +21,7 @@ def render(ledger: Ledger, titles: Mapping[str, str]) -> str:
     """`titles`: of all checks, by name."""
     rows = [[title, *summarise(ledger, check)] for check, title in titles.items()]
     head = f"This is the record of Warren {ledger.version}, whose product code is that of commit `{ledger.commit}`."
-    if ledger.machines:
-        head += f" The checks ran on {', and on '.join(ledger.machines)}."
-    parts = [head, markdown([["Check", "What ran", "Minutes", "Result"], *rows])]
+    parts = [head, markdown([["Check", "What ran", "Minutes", "Result"], *rows]), *_machines(ledger)]
     return "\n\n".join([*parts, *_queue_runs(ledger), *_failures(ledger), *_skips(ledger), *_fixes(ledger)])
 
 
@@ -36,9 +34,13 @@ def summarise(ledger: Ledger, check: str) -> list[str]:
     counts = Counter[str]()
     for each in results:
         counts.update(each.outcome.counts)
-    amounts = ", ".join(f"{count:,} {name}" for name, count in counts.items())
+    amounts = ", ".join(_amount(count, name) for name, count in counts.items())
     minutes = round(sum(each.seconds for each in results) / 60)
     return [amounts or "-", f"{minutes:,}", _verdict(ledger, pieces, results)]
+
+
+def _amount(count: int, plural: str) -> str:
+    return f"{count:,} {plural.removesuffix('s') if count == 1 else plural}"
 
 
 def _verdict(ledger: Ledger, pieces: Mapping[str, Result | None], results: list[Result]) -> str:
@@ -60,6 +62,11 @@ def _verdict(ledger: Ledger, pieces: Mapping[str, Result | None], results: list[
     if older:
         words.append(f"{older} of {len(pieces)} parts ran before the last fix")
     return "; ".join(words)
+
+
+def _machines(ledger: Ledger) -> list[str]:
+    listed = "\n".join(f"- {each}" for each in ledger.machines)
+    return ["Each part ran on one of these machines:", listed] if listed else []
 
 
 def _queue_runs(ledger: Ledger) -> list[str]:

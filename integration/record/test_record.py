@@ -71,7 +71,7 @@ def test_only_failed_and_skipped_tests_run_again_and_a_failure_stays_in_the_reco
     environment = {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     piece = Tests("a", ["-p", "no:cacheprovider"], environment=environment, paths=["tests"])
     runner.run("first:a", piece, "")
-    assert "| 1 tests | 0 | **2 failed**; **1 of 2 parts did not run**; 1 skipped |" in rendered(runner)
+    assert "| 1 test | 0 | **2 failed**; **1 of 2 parts did not run**; 1 skipped |" in rendered(runner)
     assert "| `needs \\| a tool` | 1 |" in rendered(runner)
     (runner.scratch / "mended").touch()
     runner.run("first:a", piece, "")
