@@ -21,6 +21,7 @@ RELEASE_1_0 = 20
 RELEASE_1_1 = 21
 RELEASE_1_2 = 22
 RELEASE_1_3 = 23
+RELEASE_1_4 = 24
 FLOOR = RELEASE_1_2
 """The version of the last release. Older programs are refused, and older groups serve no client."""
 OLDER_RELEASE_TEXT = (

@@ -50,6 +50,8 @@ class Behaviour(IntEnum):
     queue that has rejected it. Several shards can give queues away for their load at once.
     Messages that wait for a busy client are recalled, and keep their turn of a rate.
     """
+    RELEASE_1_4 = version.RELEASE_1_4
+    """One client's trouble stops nobody else."""
 
 
 NEWEST = max(Behaviour)
