@@ -16,7 +16,14 @@ from typing import Any
 
 import pika
 
-from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
+from integration import (
+    released_ids,
+    released_letters,
+    released_mqtt,
+    released_records,
+    released_streams,
+    released_task_queues,
+)
 from integration.harness import Node, temporary_directory
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
@@ -126,6 +133,7 @@ def _make(checkout: Path, archive: Path, *, is_killed: bool) -> None:
                 released_records.leave(node, life)
                 released_task_queues.leave(node, life)
                 released_ids.leave(node, life)
+                released_letters.leave(node, life)
                 is_last = life == LIVES - 1
                 with released_mqtt.leave(cluster.mqtt_ports, [life]), released_streams.leave(node, life):
                     node.kill() if is_killed and is_last else node.stop()

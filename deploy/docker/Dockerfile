@@ -102,7 +102,7 @@ STOPSIGNAL SIGTERM
 LABEL warren.stage=broker \
     org.opencontainers.image.title=Warren \
     org.opencontainers.image.description="A clustered AMQP, MQTT and STOMP broker" \
-    org.opencontainers.image.version=1.3.0 \
+    org.opencontainers.image.version=1.4.0.dev0 \
     org.opencontainers.image.licenses=Apache-2.0
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["serve"]

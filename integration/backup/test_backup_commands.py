@@ -13,7 +13,14 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
+from integration import (
+    released_ids,
+    released_letters,
+    released_mqtt,
+    released_records,
+    released_streams,
+    released_task_queues,
+)
 from integration.backup.commands import (
     FEW_SHARDS,
     RUN_S_MAX,
@@ -138,6 +145,8 @@ def test_streams_links_and_records_in_the_backup_of_a_release_go_on(tmp_path: Pa
             released_task_queues.check(cluster.nodes[0], 2)
         if release not in released_ids.RELEASES_WITHOUT:
             released_ids.check(cluster.nodes[0], 2)
+        if release not in released_letters.RELEASES_WITHOUT:
+            released_letters.check(cluster.nodes[0], 2)
 
 
 def has_recorded_restore(node: Node, backup_id: str) -> bool:

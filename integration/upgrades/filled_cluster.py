@@ -4,7 +4,14 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
+from integration import (
+    released_ids,
+    released_letters,
+    released_mqtt,
+    released_records,
+    released_streams,
+    released_task_queues,
+)
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster, port
@@ -12,7 +19,7 @@ from integration.upgrades.rolling import check_upgraded, old_cluster, store
 
 SHOVEL = {"src-uri": "amqp://", "src-queue": "kept", "dest-uri": "amqp://", "dest-queue": "elsewhere"}
 """Releases up to 0.4.0 store it without effect. It must not start by itself."""
-PARTS = (released_records, released_task_queues, released_ids)
+PARTS = (released_records, released_task_queues, released_ids, released_letters)
 
 
 def cluster_of(release: str, directory: Path) -> Cluster:

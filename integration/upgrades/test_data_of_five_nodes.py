@@ -13,6 +13,7 @@ import pytest
 import node as present
 from integration import (
     released_ids,
+    released_letters,
     released_mqtt,
     released_records,
     released_stores,
@@ -53,6 +54,7 @@ def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
             released_records.leave(cluster.nodes[0], 0)
             released_task_queues.leave(cluster.nodes[0], 0)
             released_ids.leave(cluster.nodes[0], 0)
+            released_letters.leave(cluster.nodes[0], 0)
             with (
                 released_mqtt.leave(cluster.mqtt_ports, NUMBERS),
                 released_streams.leave(cluster.nodes[0], 0),
@@ -73,6 +75,7 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     released_records.check(cluster.nodes[-1], 1)
     released_task_queues.check(cluster.nodes[-1], 1)
     released_ids.check(cluster.nodes[-1], 1)
+    released_letters.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 

@@ -4,7 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
+from integration import (
+    released_ids,
+    released_letters,
+    released_mqtt,
+    released_records,
+    released_streams,
+    released_task_queues,
+)
 from integration.harness import IS_RELAYED, SECRET
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
@@ -38,3 +45,5 @@ def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
             released_task_queues.check(node, LIVES)
         if not archive.name.startswith(released_ids.RELEASES_WITHOUT):
             released_ids.check(node, LIVES)
+        if not archive.name.startswith(released_letters.RELEASES_WITHOUT):
+            released_letters.check(node, LIVES)

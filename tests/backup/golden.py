@@ -9,7 +9,14 @@ from pathlib import Path
 
 import pika
 
-from integration import released_ids, released_mqtt, released_records, released_streams, released_task_queues
+from integration import (
+    released_ids,
+    released_letters,
+    released_mqtt,
+    released_records,
+    released_streams,
+    released_task_queues,
+)
 from integration.backup.commands import api_url, channel_of
 from integration.harness import Node, temporary_directory
 from integration.helpers.raw_stream import open_stream_ports
@@ -47,6 +54,7 @@ def write(node: Node, target: Path) -> None:
         released_records.leave(node, 0)
         released_task_queues.leave(node, 0)
         released_ids.leave(node, 0)
+        released_letters.leave(node, 0)
         with released_mqtt.leave([port(node)], [0]), released_streams.leave(node, 0):
             succeed(node.program, *backup)
         channel.basic_get("orders", auto_ack=True)
@@ -56,6 +64,7 @@ def write(node: Node, target: Path) -> None:
         released_records.leave(node, 1)
         released_task_queues.leave(node, 1)
         released_ids.leave(node, 1)
+        released_letters.leave(node, 1)
         with released_mqtt.leave([port(node)], [1]), released_streams.leave(node, 1):
             succeed(node.program, *backup)
     (target / "lock").unlink()

@@ -22,6 +22,7 @@ RELEASES = {
     "1.0.0": "3afb536a51bb23718bc1788b55000d670060592c",
     "1.1.0": "2e8681c4620a1861a442f6a07a9b596e7f1a55c4",
     "1.2.0": "111f4840fbaf6d07412975a3895eb90f9018653f",
+    "1.3.0": "8375b0b644939322044ee9f74a0e93ab51ba094c",
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]

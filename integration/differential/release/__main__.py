@@ -1,4 +1,4 @@
-"""python -m integration.differential.release [GENERATOR...] [--release 1.2.0] [--seeds 1-200]"""
+"""python -m integration.differential.release [GENERATOR...] [--release 1.3.0] [--seeds 1-200]"""
 
 import argparse
 import sys

@@ -80,6 +80,7 @@ CORRECTIONS: dict[str, list[Correction]] = {
             "a reserved name was reported as a missing permission",
         ),
     ],
+    "1.3.0": [],
 }
 """By the last release whose answer was wrong."""
 

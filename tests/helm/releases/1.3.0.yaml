@@ -1,3 +1,7 @@
+global:
+  imageRegistry: ""
+  imagePullSecrets: []
+
 replicaCount: 3
 
 processes: 1
@@ -35,6 +39,7 @@ tls:
     name: ""
     kind: Issuer
   hosts: []
+  only: false
   clientCertificates: false
   betweenNodes: false
 
@@ -122,6 +127,7 @@ service:
   webStompsPort: 15673
   streamPort: 5552
   streamsPort: 5551
+  omitPorts: []
   annotations: {}
   labels: {}
   nodePorts: {}
@@ -198,11 +204,12 @@ extraVolumeMounts: []
 envFrom: []
 initContainers: []
 sidecars: []
+extraObjects: []
 
 podLabels: {}
 podAnnotations:
   prometheus.io/scrape: "true"
-  prometheus.io/port: "15672"
+  prometheus.io/port: "15692"
   prometheus.io/path: /metrics
 
 openshift: auto
