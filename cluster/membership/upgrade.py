@@ -94,7 +94,3 @@ class Upgrade:
 
     def _common_version(self) -> int:
         return min([self._newest_version, *[peer.version if peer.up else 0 for peer in self._peers.values()]])
-
-    def may_write(self, format_version: int) -> bool:
-        """Whether the store may get a format of this version: no program that lacks it can run on this node again."""
-        return self.reached >= min(format_version, self._newest_version)

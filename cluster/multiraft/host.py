@@ -36,7 +36,7 @@ from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.repair.store_repair import StoreRepair
-from cluster.replication.checkpoint import SnapshotRows, StagedCheckpoint
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
     STATE_REPORTS,
     Batch,
@@ -54,10 +54,10 @@ from cluster.replication.state_machine import StateMachine
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import GroupOutput, Turn
-from cluster.replication.version import FIRST, STAGED_SNAPSHOTS
+from cluster.replication.version import FIRST
 from cluster.roster import Roster, State
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.types import METADATA_GROUP, SnapshotMeta, transient_group_of, transient_owner_of
+from cluster.types import METADATA_GROUP, transient_group_of, transient_owner_of
 
 TASK_PERIOD_TICKS = 500 // TICK_MS
 """Ticks between two rounds of the host's background tasks."""
@@ -219,7 +219,6 @@ class Host:
             write=self.open.write,
             bytes_per_s_max=rate,
             messenger=messenger,
-            begin_rows=self._begin_snapshot_rows,
         )
         self.receivers = SnapshotReceivers(
             groups,
@@ -229,14 +228,7 @@ class Host:
             delete_replica=self._delete_replica,
             bytes_per_s_max=rate,
             messenger=messenger,
-            begin_rows=self._begin_snapshot_rows,
         )
-
-    def _begin_snapshot_rows(self, group: Group, meta: SnapshotMeta) -> SnapshotRows:
-        """The last release cannot read staged blocks. So while this node can go back to it, all rows stay in memory."""
-        if meta.machine_version >= STAGED_SNAPSHOTS or self.upgrade.may_write(STAGED_SNAPSHOTS):
-            return SnapshotRows(staged=group.compactor.begin_staging())
-        return SnapshotRows()
 
     def _build_runners(self, frames: EffectCodec) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger

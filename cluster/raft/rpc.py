@@ -62,7 +62,6 @@ class AppendReply:
         lazy: no client waits at this member for commits. It is enough to tell it of them with the next append or
             heartbeat.
         recovering: the member is recovering, so a leader must not count this answer towards a majority.
-        takes_offers: always True. Without it, a leader of release 1.2 would offer no commits.
     """
 
     KIND: ClassVar[RpcKind] = RpcKind.APPEND_REPLY
@@ -75,7 +74,6 @@ class AppendReply:
     hint_term: int = 0
     lazy: bool = False
     recovering: bool = False
-    takes_offers: bool = True
 
 
 @dataclass(slots=True)

@@ -39,7 +39,7 @@ from cluster.replication.messenger import Messenger
 from cluster.replication.steps import Steps
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import METADATA_GROUP, Entry, SnapshotMeta
+from cluster.types import METADATA_GROUP, Entry
 
 KEEPALIVE_MS = STALLED_MS_MAX // 5
 """How often a sender that waits for this node gets the accept again, so that it does not give up."""
@@ -81,7 +81,6 @@ class SnapshotReceivers:
         messenger: Messenger,
         write: Callable[[Group, GroupOutput], None],
         delete_replica: Callable[[Group], None],
-        begin_rows: Callable[[Group, SnapshotMeta], SnapshotRows],
     ) -> None:
         """`write` is as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self._can_resume = True
@@ -94,7 +93,6 @@ class SnapshotReceivers:
         self._messenger = messenger
         self._write = write
         self._delete_replica = delete_replica
-        self._begin_rows = begin_rows
         self._receivers: dict[int, SnapshotReceiver] = {}
         # By group: the index of the last snapshot that came whole.
         self._completed_indexes: dict[int, int] = {}
@@ -148,7 +146,7 @@ class SnapshotReceivers:
             return
         self._abandon(offer.group)
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
-        receiver.rows = self._begin_rows(group, offer.meta)
+        receiver.rows = SnapshotRows(staged=group.compactor.begin_staging())
         receiver.start_after = self._resume_index(group, offer.meta.index)
         receiver.is_follow_up = self._completed_indexes.get(offer.group) == group.applied
         self._receivers[offer.group] = receiver

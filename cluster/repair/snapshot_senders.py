@@ -20,7 +20,7 @@ from cluster.replication.envelope import SnapshotAccept, SnapshotOffer, Snapshot
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 from cluster.replication.turn import GroupOutput
-from cluster.types import Entry, SnapshotMeta
+from cluster.types import Entry
 
 SENDERS_MAX = 2
 """Transfers from one node at the same time. Each reads from the disk that also serves clients."""
@@ -56,7 +56,6 @@ class SnapshotSenders:
         entry: Callable[[int, int], Entry],
         messenger: Messenger,
         write: Callable[[Group, GroupOutput], None],
-        begin_rows: Callable[[Group, SnapshotMeta], SnapshotRows],
     ) -> None:
         """`entry` and `write` are as in `EntryRepair`. `bytes_per_s_max` is for all transfers together."""
         self._groups = groups
@@ -67,7 +66,6 @@ class SnapshotSenders:
         self._read_entry = entry
         self._messenger = messenger
         self._write = write
-        self._begin_rows = begin_rows
         # While there is one, any turn may have a further part.
         self.transfers: dict[TransferKey, SnapshotSender] = {}
         self._pins: dict[TransferKey, _Pin] = {}
@@ -149,7 +147,7 @@ class SnapshotSenders:
         """A block waits until the disk has made a write since the last one. A full disk leaves them all in memory."""
         group = self._groups[sender.group]
         if sender.rows_ahead is None:
-            sender.rows_ahead = self._begin_rows(group, sender.meta)
+            sender.rows_ahead = SnapshotRows(staged=group.compactor.begin_staging())
         if self._store.mark <= sender.staged_at_mark:
             return
         sender.moved_at_ms = self._clock.now_ms  # it waits for this node alone

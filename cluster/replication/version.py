@@ -22,11 +22,11 @@ RELEASE_1_1 = 21
 RELEASE_1_2 = 22
 RELEASE_1_3 = 23
 RELEASE_1_4 = 24
-FLOOR = RELEASE_1_2
+FLOOR = RELEASE_1_3
 """The version of the last release. Older programs are refused, and older groups serve no client."""
 OLDER_RELEASE_TEXT = (
-    "runs a Warren older than 1.2, which cannot share a cluster with this release: "
-    "roll all nodes to 1.2 first, or stop all nodes and start them with the new release"
+    "runs a Warren older than 1.3, which cannot share a cluster with this release: "
+    "roll all nodes to 1.3 first, or stop all nodes and start them with the new release"
 )
 DEV_BACKUP_VERSIONS = dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
 """What development builds of 0.4 wrote into backups, each with the version that has replaced it."""
@@ -36,7 +36,6 @@ ROSTERS = RELEASE_0_4  # logs have ROSTER entries, without which no recovery can
 INCARNATIONS = RELEASE_1_0  # a group notes those of its log, and so do streams and the checkpoints of links
 OUTAGES = RELEASE_1_3  # the log of a shard says when no client could reach it
 TRUSTED_STARTS = RELEASE_1_3  # a group takes a leap of a boot epoch for the notice of a rollback
-STAGED_SNAPSHOTS = RELEASE_1_3  # the rows of a large snapshot wait in the store, beside the log
 
 _VERSION_LAYOUT = struct.Struct(">I")
 

@@ -50,7 +50,6 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 from cluster.transport.frames import join, split
-from cluster.transport.legacy import notes
 from cluster.transport.shapes import ShapeBuilder, checked_row
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
@@ -122,9 +121,7 @@ def from_frame(frame: pb.Frame, data: list[bytes], sender: int, boot: int, recei
             if proto.batches
             else [],
             [_read_expect(m) for m in proto.expects] if proto.expects else [],
-            [each for m in proto.peer_messages if (each := _read_peer_message(m, next_payload)) is not None]
-            if proto.peer_messages
-            else [],
+            [_read_peer_message(m, next_payload) for m in proto.peer_messages] if proto.peer_messages else [],
             proto.mark,
             proto.clock_ms,
         )
@@ -246,13 +243,11 @@ def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[by
             getattr(proto, name).extend(value)
 
 
-def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> PeerMessage | None:
+def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> PeerMessage:
     content = proto.WhichOneof("content")
     if content is None:
         raise ValueError("something of a kind that this version does not know")
     m = getattr(proto, content)
-    if content == "relay_note":
-        return notes.decode(m.group, next_payload())
     values: list[Any] = []
     for name in _TYPE_BY_PROTO_FIELD[content]._fields:
         value = next_payload() if name == "payload" else getattr(m, name)
@@ -319,7 +314,7 @@ def _write_append_reply(target: pb.Rpc, message: rpc.AppendReply) -> None:
     out = target.append_reply
     out.index, out.rejected = message.index, message.rejected
     out.hint_index, out.hint_term = message.hint_index, message.hint_term
-    out.lazy, out.recovering, out.takes_offers = message.lazy, message.recovering, message.takes_offers
+    out.lazy, out.recovering = message.lazy, message.recovering
 
 
 def _write_heartbeat(target: pb.Rpc, message: rpc.Heartbeat) -> None:
@@ -398,7 +393,7 @@ def _read_message(proto: pb.Rpc, source: int, target: int, next_payload: NextPay
 
 _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
     "append_reply": lambda m, s, t, term: rpc.AppendReply(
-        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering, m.takes_offers
+        s, t, term, m.index, m.rejected, m.hint_index, m.hint_term, m.lazy, m.recovering
     ),
     "heartbeat": lambda m, s, t, term: rpc.Heartbeat(s, t, term, m.leader_commit, m.token),
     "heartbeat_reply": lambda m, s, t, term: rpc.HeartbeatReply(s, t, term, m.token),

@@ -213,7 +213,7 @@ class Shortage(_message.Message):
     def __init__(self, node: _Optional[int] = ..., health: _Optional[int] = ...) -> None: ...
 
 class PeerMessage(_message.Message):
-    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "relay_note", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "publish_limit", "colocated_bytes", "queue_holds", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report", "disk_report")
+    __slots__ = ("offer", "accept", "part", "part_reply", "checksum_report", "repair_request", "repair_reply", "resync_vote", "roster_proposal", "freeze", "relay_status", "relay_request", "relay_frame", "backup_request", "backup_reply", "invalidate", "invalidate_reply", "unread_report", "publish_limit", "colocated_bytes", "queue_holds", "records_request", "records_reply", "flows", "flow_subscription", "stored_bytes", "usage_report", "memory_report", "disk_report")
     OFFER_FIELD_NUMBER: _ClassVar[int]
     ACCEPT_FIELD_NUMBER: _ClassVar[int]
     PART_FIELD_NUMBER: _ClassVar[int]
@@ -227,7 +227,6 @@ class PeerMessage(_message.Message):
     RELAY_STATUS_FIELD_NUMBER: _ClassVar[int]
     RELAY_REQUEST_FIELD_NUMBER: _ClassVar[int]
     RELAY_FRAME_FIELD_NUMBER: _ClassVar[int]
-    RELAY_NOTE_FIELD_NUMBER: _ClassVar[int]
     BACKUP_REQUEST_FIELD_NUMBER: _ClassVar[int]
     BACKUP_REPLY_FIELD_NUMBER: _ClassVar[int]
     INVALIDATE_FIELD_NUMBER: _ClassVar[int]
@@ -257,7 +256,6 @@ class PeerMessage(_message.Message):
     relay_status: RelayStatus
     relay_request: RelayRequest
     relay_frame: RelayFrame
-    relay_note: RelayNote
     backup_request: BackupRequest
     backup_reply: BackupReply
     invalidate: Invalidate
@@ -274,7 +272,7 @@ class PeerMessage(_message.Message):
     usage_report: UsageReport
     memory_report: MemoryReport
     disk_report: DiskReport
-    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., relay_note: _Optional[_Union[RelayNote, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., publish_limit: _Optional[_Union[PublishLimit, _Mapping]] = ..., colocated_bytes: _Optional[_Union[ColocatedBytes, _Mapping]] = ..., queue_holds: _Optional[_Union[QueueHolds, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ..., disk_report: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
+    def __init__(self, offer: _Optional[_Union[SnapshotOffer, _Mapping]] = ..., accept: _Optional[_Union[SnapshotAccept, _Mapping]] = ..., part: _Optional[_Union[SnapshotPart, _Mapping]] = ..., part_reply: _Optional[_Union[SnapshotPartReply, _Mapping]] = ..., checksum_report: _Optional[_Union[ChecksumReport, _Mapping]] = ..., repair_request: _Optional[_Union[RepairRequest, _Mapping]] = ..., repair_reply: _Optional[_Union[RepairReply, _Mapping]] = ..., resync_vote: _Optional[_Union[ResyncVote, _Mapping]] = ..., roster_proposal: _Optional[_Union[RosterProposal, _Mapping]] = ..., freeze: _Optional[_Union[Freeze, _Mapping]] = ..., relay_status: _Optional[_Union[RelayStatus, _Mapping]] = ..., relay_request: _Optional[_Union[RelayRequest, _Mapping]] = ..., relay_frame: _Optional[_Union[RelayFrame, _Mapping]] = ..., backup_request: _Optional[_Union[BackupRequest, _Mapping]] = ..., backup_reply: _Optional[_Union[BackupReply, _Mapping]] = ..., invalidate: _Optional[_Union[Invalidate, _Mapping]] = ..., invalidate_reply: _Optional[_Union[InvalidateReply, _Mapping]] = ..., unread_report: _Optional[_Union[UnreadReport, _Mapping]] = ..., publish_limit: _Optional[_Union[PublishLimit, _Mapping]] = ..., colocated_bytes: _Optional[_Union[ColocatedBytes, _Mapping]] = ..., queue_holds: _Optional[_Union[QueueHolds, _Mapping]] = ..., records_request: _Optional[_Union[RecordsRequest, _Mapping]] = ..., records_reply: _Optional[_Union[RecordsReply, _Mapping]] = ..., flows: _Optional[_Union[Flows, _Mapping]] = ..., flow_subscription: _Optional[_Union[FlowSubscription, _Mapping]] = ..., stored_bytes: _Optional[_Union[StoredBytes, _Mapping]] = ..., usage_report: _Optional[_Union[UsageReport, _Mapping]] = ..., memory_report: _Optional[_Union[MemoryReport, _Mapping]] = ..., disk_report: _Optional[_Union[DiskReport, _Mapping]] = ...) -> None: ...
 
 class RelayStatus(_message.Message):
     __slots__ = ("group", "meta", "revision", "epoch", "sent")
@@ -315,12 +313,6 @@ class RelayFrame(_message.Message):
     seq: int
     is_over: bool
     def __init__(self, group: _Optional[int] = ..., epoch: _Optional[int] = ..., after: _Optional[int] = ..., upto: _Optional[int] = ..., seq: _Optional[int] = ..., is_over: _Optional[bool] = ...) -> None: ...
-
-class RelayNote(_message.Message):
-    __slots__ = ("group",)
-    GROUP_FIELD_NUMBER: _ClassVar[int]
-    group: int
-    def __init__(self, group: _Optional[int] = ...) -> None: ...
 
 class RecordsRequest(_message.Message):
     __slots__ = ("group", "spans")
@@ -558,22 +550,20 @@ class AppendEntries(_message.Message):
     def __init__(self, prev_log_index: _Optional[int] = ..., prev_log_term: _Optional[int] = ..., leader_commit: _Optional[int] = ..., entries: _Optional[_Iterable[_Union[Entry, _Mapping]]] = ..., quiet: _Optional[bool] = ..., commit_offer: _Optional[int] = ...) -> None: ...
 
 class AppendReply(_message.Message):
-    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "recovering", "takes_offers")
+    __slots__ = ("index", "rejected", "hint_index", "hint_term", "lazy", "recovering")
     INDEX_FIELD_NUMBER: _ClassVar[int]
     REJECTED_FIELD_NUMBER: _ClassVar[int]
     HINT_INDEX_FIELD_NUMBER: _ClassVar[int]
     HINT_TERM_FIELD_NUMBER: _ClassVar[int]
     LAZY_FIELD_NUMBER: _ClassVar[int]
     RECOVERING_FIELD_NUMBER: _ClassVar[int]
-    TAKES_OFFERS_FIELD_NUMBER: _ClassVar[int]
     index: int
     rejected: bool
     hint_index: int
     hint_term: int
     lazy: bool
     recovering: bool
-    takes_offers: bool
-    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., recovering: _Optional[bool] = ..., takes_offers: _Optional[bool] = ...) -> None: ...
+    def __init__(self, index: _Optional[int] = ..., rejected: _Optional[bool] = ..., hint_index: _Optional[int] = ..., hint_term: _Optional[int] = ..., lazy: _Optional[bool] = ..., recovering: _Optional[bool] = ...) -> None: ...
 
 class Heartbeat(_message.Message):
     __slots__ = ("leader_commit", "token")

@@ -60,22 +60,3 @@ NEWEST = max(Behaviour)
 
 class Capability:
     """The version above the floor from which all nodes can do a thing. In an enum, all would be a single member."""
-
-    COMPLETE_SELECTIONS = Behaviour.RELEASE_1_3  # a search has a bound, and can go by the places in the log
-    CONDITIONS = Behaviour.RELEASE_1_3  # a change of the metadata can depend on the ETag of an object
-    CONFINED_ROUTES = Behaviour.RELEASE_1_3  # the metadata notes what a token or a server would not allow
-    CONTENT_IDS = Behaviour.RELEASE_1_3  # an enqueue command has digests of messages in place of their ids
-    LINK_NOTES = Behaviour.RELEASE_1_3  # a changed link takes over what waits for its former value
-    IF_SHORT = Behaviour.RELEASE_1_3  # a message can be meant only for queues without a long backlog
-    UNLIMITED_SESSIONS = Behaviour.RELEASE_1_3  # the queues of subscribers lose the limit that was a default
-    DATED_RETAINED = Behaviour.RELEASE_1_3  # retained messages and wills have times, and the newer one stays
-    SESSION_EVICTION = Behaviour.RELEASE_1_3  # a disconnected session can be ended to free disk space
-    LOSSLESS_MOVES = Behaviour.RELEASE_1_3  # a target stores what fits, and the source takes back the rest
-    LINKED_DEAD_LETTERS = Behaviour.RELEASE_1_3  # a dead letter stays one when a link brings it
-    TOTAL_COUNTS = Behaviour.RELEASE_1_3  # a deletion counts delayed, unacked and outgoing messages too
-    WAITING_DEAD_LETTERS = Behaviour.RELEASE_1_3  # those that cannot go are set aside, and others pass them
-    ALL_REFUSALS = Behaviour.RELEASE_1_3  # the reply to a single message names each queue that is full
-    MIGRATION_RELAYS = Behaviour.RELEASE_1_3  # a shovel can hand its messages to subscribers alone
-    LONG_LISTS = Behaviour.RELEASE_1_3  # each node can compile a pattern that lists many words
-    UNSENT_REPORTS = Behaviour.RELEASE_1_3  # a group learns of messages that wait for a client's credit
-    QUEUE_HOLDS = Behaviour.RELEASE_1_3  # a node tells the others which queues hold up their publishers

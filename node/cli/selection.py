@@ -73,7 +73,7 @@ def filters_of(options: argparse.Namespace) -> dict[str, Any]:
         "exchange": options.exchange,
         "header": headers if headers[1:] else headers[0],
         "message_id": options.message_id,
-        # It skips whole log entries, and a node of release 1.2 would ignore `message_id` alone.
+        # A search by this id skips whole log entries.
         "known_as": options.message_id if options.known_as is None else options.known_as,
         "text": options.text,
         "age_s_min": None if options.older is None else str(options.older),

@@ -10,7 +10,6 @@ from cluster.multiraft.host import Host
 from cluster.replication.envelope import QueueHolds
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.transient import TransientQueueMachine
-from node.broker.version import Capability
 from node.control.exclusive_backlogs import ExclusiveBacklogs
 from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
@@ -73,8 +72,6 @@ class PublisherHolds(ControlLoop):
         self._held.set_owners(owners, self.backlogs.owner_allowance_bytes)
         uids = tuple(sorted(self._announced))
         self._follow(node.node_id, uids)
-        if node.metadata.version < Capability.QUEUE_HOLDS:
-            return
         for peer in self._host.peers:
             # Messages for a transient queue go round a broken link, so its hold must do that too.
             if via := peer if peer in detector.contacts else detector.find_relay_to(peer):

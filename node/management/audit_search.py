@@ -118,9 +118,7 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     records = _newest_records(records + archived, next_id)
     if len(records) > count:
         next_id = records[count - 1]["id"]
-    # A node of release 1.2 ignores `actor`.
-    matches = [each for each in records[:count] if wanted.matches_actor(each.get("user"))]
-    return SearchResult(matches, next_id, is_complete)
+    return SearchResult(records[:count], next_id, is_complete)
 
 
 def displaced_ms_by_user(view: NodeView, wanted: AuditFilter) -> dict[str, int]:

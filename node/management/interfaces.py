@@ -120,7 +120,6 @@ class QueueStatus:
     Args:
         delayed: messages that are not due yet.
         dead_letters: those that no target queue has accepted yet.
-        letters: the same as `dead_letters`. `warren status` of release 1.2 needs it.
     """
 
     vhost: str
@@ -132,10 +131,6 @@ class QueueStatus:
     consumers: int | None
     delayed: int | None = 0
     dead_letters: int | None = 0
-    letters: int | None = field(init=False)
-
-    def __post_init__(self) -> None:
-        object.__setattr__(self, "letters", self.dead_letters)
 
 
 @dataclass(slots=True, frozen=True)

@@ -6,13 +6,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from cluster.types import METADATA_GROUP, Query
+from cluster.types import Query
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions, LinkProgress
-from node.broker.version import Capability
-from node.errors import PreconditionFailed
 from node.links.catalog import LinkId
 from node.links.federation.permissions import check_upstream_access
 from node.links.federation.upstreams import UPSTREAM_SET, selected_members
@@ -31,10 +29,6 @@ STOP_S_MAX: Final = (STOP_TIMEOUT_MS + 4 * TICK_MS) / 1000
 """By then an owner has aborted a link that does not stop."""
 LONG_POLL_MS: Final = int(1000 * LATE_PEER_TIMEOUT_S) // 2
 """An owner holds its answer for so long. If it took longer, it could count as unreachable, and so as stopped."""
-UPGRADE_REFUSAL: Final = (
-    "a node of the earlier release would drop the messages that wait for this link: "
-    "change its source or its topics when the upgrade has ended"
-)
 
 
 class ListLinks(Query, about="links"):
@@ -136,11 +130,7 @@ class LinkChanges:
             return ()
         old = LinkParameter(vhost, name, settings, record.key, memo_in(metadata.links.notes(names)))
         memo = kind.memo_for_change(old, kind.parse(vhost, value), record.revision + 1)
-        if memo is None:
-            return ()
-        if not self._view.has_version(METADATA_GROUP, Capability.LINK_NOTES):
-            raise PreconditionFailed(UPGRADE_REFUSAL)
-        return save_memo(record, memo)
+        return () if memo is None else save_memo(record, memo)
 
     def forget_former_sources(self, names: ParameterKey) -> Command | None:
         """Give up their drains, and delete their buffers. None: the parameter has none."""

@@ -99,8 +99,7 @@ def fold_node_row(node: str, processes: list[Row]) -> Row:
         row[f"{key}_details"] = {"rate": round(rate, 2)}
     row |= {key: sum([each[key] for each in running]) for key in _SUMMED_LIMIT_FIELDS}
     row |= {key: any(each[key] for each in running) for key in _ALARM_FIELDS}
-    if shares := [each["loop_busy"] for each in running if "loop_busy" in each]:  # 1.2 does not report it
-        row["loop_busy"] = max(shares)
+    row["loop_busy"] = max([each["loop_busy"] for each in running])
     row["behind"] = [item for each in running for item in each.get("behind", ())]
     row["alarms"] = _distinct_alarms(running)
     row["partitions"] = list(by_node((name, name) for each in running for name in each["partitions"]))

@@ -13,7 +13,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from typing import Any, Final, NamedTuple
 
 from cluster.roster import node_name_of
-from cluster.transport.legacy.queries import from_legacy_form
 from cluster.types import Query
 from node.system.cooperative import is_yield_due, map_cooperatively, yield_if_due, yield_to_loop
 
@@ -88,7 +87,7 @@ class Queries:
         return {name: rows for name, rows in responses.items() if rows is not None}
 
     async def answer_peer(self, request: bytes) -> AsyncIterator[bytes]:
-        fields = from_legacy_form(json.loads(request))
+        fields = json.loads(request)
         if fields.get("about") in self._handlers:
             kind, _ = self._handlers[fields["about"]]
             query = kind(**{name: fields[name] for name in kind.__match_args__ if name in fields})

@@ -9,7 +9,6 @@ from node.management.api.resources.messages.key_sample import SampleKeys, answer
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.loads import NextNumber, answer_next_number
 from node.management.api.resources.messages.move_queries import (
-    ForwardingCounts,
     MoveProgress,
     QueueRoom,
     answer_progress,
@@ -41,7 +40,6 @@ def serve_queries(managed: ManagedNode, holders: MemoryHolders | None = None) ->
     queries.serve(QueueEnd, partial(answer_queue_end, view))
     queries.serve(MessageSearch, partial(answer_search, view))
     queries.serve(TranslateIds, partial(answer_translation, view))
-    queries.serve(ForwardingCounts, partial(answer_progress, view))
     queries.serve(MoveProgress, partial(answer_progress, view))
     queries.serve(QueueRoom, partial(answer_room, view))
     queries.serve(NextNumber, partial(answer_next_number, view))

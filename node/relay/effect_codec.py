@@ -62,7 +62,7 @@ MESSAGES_SENT = 23
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 JOINED_RUNS_SHIFT: Final = 8
-"""That count stands above the flags, where release 1.2 ignores it."""
+"""That count stands above the flags."""
 REJECTIONS: Final = tuple(Rejection)
 
 ReadInteger = Callable[[], int]

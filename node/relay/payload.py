@@ -5,7 +5,7 @@ for each excerpt: index u64, command offset u32, first record u32, count u32, by
 
 An excerpt of index 0 is a blob: the bytes of a reply. If its command offset is `_DUE_TIMES_MARKER`, it follows those,
 and has a u64 for each excerpt: when its messages were due. One with `_DEAD_LETTERS_MARKER` has a byte for each: whether
-they are dead letters. Release 1.2 does not send that one, and takes it for an unused blob.
+they are dead letters.
 """
 
 import struct

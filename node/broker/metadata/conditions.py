@@ -102,7 +102,7 @@ class Condition(NamedTuple):
         return self.subject._replace(kind=whole, part="").etag(metadata, now_ms) in self.if_match
 
     def guard(self, parts: Parts) -> Parts:
-        """These commands run only if it holds (`Capability.CONDITIONS`). Else each has the reply ConditionFailed."""
+        """These commands run only if it holds. Else each has the reply ConditionFailed."""
         etags = " ".join(self.if_match), " ".join(self.if_none_match)
         return changes.command(ChangeKind.CONDITION, 0, len(parts), *self.subject, *etags) + parts
 

@@ -38,21 +38,6 @@ def compile_pattern(pattern: str, *, is_caseless: bool = False) -> bytes:
         raise PreconditionFailed(f"invalid pattern '{pattern}': {error}") from None
 
 
-@lru_cache(CACHED_PATTERNS_MAX)
-def is_long_list(pattern: str) -> bool:
-    """Whether it compiles only with shared tails, which release 1.2 does not have."""
-    if "|" not in pattern:
-        return False
-    with suppress(PatternError):
-        _build_dfa(Nfa(parse(pattern)), WORK_MAX)
-        return False
-    try:
-        compile_pattern(pattern)
-    except PreconditionFailed:
-        return False
-    return True
-
-
 def _build_dfa(nfa: Nfa, work_max: int) -> Automaton:
     firsts, classes = _character_classes(nfa.charsets)
     builder = DfaBuilder(nfa, work_max)

@@ -210,7 +210,7 @@ def _delete(api: ApiClient, options: argparse.Namespace) -> None:
 def _purge(api: ApiClient, options: argparse.Namespace) -> None:
     path = ("queues", options.vhost or "/", options.queue)
     answer = api.delete(*path, "contents", count="true")
-    if answer is None:  # RabbitMQ and release 1.2 do not count
+    if answer is None:  # RabbitMQ does not count
         print_line(f"the ready messages of queue {options.queue} are purged")
         return
     text = f"{format_count(answer['removed'], 'message')} purged from queue {options.queue}"

@@ -6,7 +6,7 @@ import json
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.destructive import ask_confirmation
-from node.cli.http_client import NotFound, RequestError
+from node.cli.http_client import RequestError
 from node.cli.output import Item, print_line, print_paragraph
 from node.cli.upgrade_report import FINISHED_TEXT, describe_upgrade
 
@@ -42,8 +42,5 @@ def _finish(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _fetch(api: ApiClient) -> Item:
-    try:
-        upgrade: Item = api.get("cluster", "upgrade")
-    except NotFound:
-        raise RequestError(f"{api.target.where} runs the last release: upgrade that node first") from None
+    upgrade: Item = api.get("cluster", "upgrade")
     return upgrade

@@ -20,7 +20,6 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.evictions import TURN_MS, is_far_behind
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
-from node.broker.version import Capability
 from node.control.auditor import Auditor
 from node.control.mqtt.eviction_choice import Candidate, choose_queues
 from node.control.usage_reports import UsageReports
@@ -100,9 +99,7 @@ class SessionEviction(Service):
         node, last_ts = self._node, self._last_eviction_ts()
         if last_ts != self._relieved_ts and node.cluster_ms() - last_ts < TURN_MS:
             return False
-        return node.metadata.standbys.retirement is None and all(
-            node.has_version(shard, Capability.SESSION_EVICTION) for shard in (TURN_SHARD, *self._shards)
-        )
+        return node.metadata.standbys.retirement is None
 
     def _review(self, task: Task) -> Script:
         if not self._may_evict():
@@ -181,8 +178,6 @@ class SessionEviction(Service):
         for queue in queues:
             by_shard.setdefault(self._service.shard_of(queue.vhost, queue.client_id), []).append(queue)
         for shard, own in by_shard.items():
-            if not self._node.has_version(shard, Capability.SESSION_EVICTION):
-                continue
             for queue in own:
                 self._node.submit(shard, mqtt_commands.evict(task.request(shard), queue.session, queue.uid))
             for queue in own:

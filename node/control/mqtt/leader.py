@@ -17,7 +17,6 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.subscriptions import SubscriberQueue
-from node.broker.version import Capability
 from node.control.jobs import Growth, Job, JobKind
 from node.control.reconciler import SWEPT_PER_PASS
 from node.protocols.mqtt.session.publishing import wills
@@ -104,9 +103,7 @@ class MqttLeader(Service):
 
     def _lift_former_limits(self, task: Task, uids: list[int]) -> Script:
         """Nobody has asked for them, unless this node's setting says the same."""
-        service = self._service
-        is_wanted = service.options.session_messages_max == FORMER_MESSAGES_MAX
-        if not is_wanted and service.node.has_version(METADATA_GROUP, Capability.UNLIMITED_SESSIONS):
+        if self._service.options.session_messages_max != FORMER_MESSAGES_MAX:
             for start in range(0, len(uids), QUEUES_PER_TICK_MAX):
                 yield from task.ask(
                     METADATA_GROUP, lift_former_limits, uids[start : start + QUEUES_PER_TICK_MAX]

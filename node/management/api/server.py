@@ -30,7 +30,7 @@ from node.errors import (
 )
 from node.management.api import errors
 from node.management.api.parsing.json_reader import ONE_SHOT_BYTES_MAX
-from node.management.api.preconditions import Preconditions
+from node.management.api.preconditions import with_condition
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.request_body import Bodies, read_content
 from node.management.api.resource import (
@@ -100,7 +100,6 @@ class Api:
         self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
         self._bodies = Bodies(lambda: managed.view.options.budget_bytes_max)
         self._responses = ResponseBudget(managed.view)
-        self._preconditions = Preconditions()
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
@@ -213,8 +212,7 @@ class Api:
     async def _call_once(self, resource: Resource, request: ApiRequest) -> Result:
         handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
         if request.is_conditional:
-            async with self._preconditions.hold(request, resource.subject(request)) as checked:
-                return await handler(checked)
+            return await handler(await with_condition(request, resource.subject(request)))
         # The ETag comes first. If it were newer than the body, it would let its reader overwrite an unseen change.
         subject = resource.subject(request) if request.method == "GET" else None
         etag = subject and subject.etag(request.metadata, request.view.cluster_ms())

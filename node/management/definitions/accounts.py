@@ -6,11 +6,8 @@ from typing import Any, ClassVar
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES, normalize_limits
 from node.broker.metadata.accounts.passwords import import_hash
-from node.broker.metadata.accounts.permissions import version_of_patterns
-from node.broker.metadata.accounts.topic_patterns import version_of_topic_patterns
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Permission, Scope, TopicPermission, VhostMetadata
-from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.management.definitions.passwords import hash_fields, with_portable_hash
 from node.management.definitions.section import (
@@ -148,9 +145,6 @@ class PermissionSection(Section):
         values = [entity[key] for key in self.fields]
         return [lambda request_id: changes.set_permissions(request_id, *values)]
 
-    def min_version(self, entity: Entity) -> Behaviour:
-        return version_of_patterns(entity["configure"], entity["write"], entity["read"])
-
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]
 
@@ -165,11 +159,6 @@ class TopicPermissionSection(PermissionSection):
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         return map(show_permission, metadata.accounts.topic_permissions())
-
-    def min_version(self, entity: Entity) -> Behaviour:
-        return version_of_topic_patterns(
-            entity["write"], entity["read"], user=entity["user"], vhost=entity["vhost"]
-        )
 
     def commands(self, entity: Entity) -> list[Command]:
         values = [entity[key] for key in self.fields]

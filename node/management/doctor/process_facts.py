@@ -50,7 +50,7 @@ class ProcessFacts(NamedTuple):
     Args:
         device: that of the data directory.
         retained_bytes_max: 0 without MQTT.
-        unused: it keeps the later fields where release 1.2 has them.
+        unused: it keeps the later fields where the last release has them.
         without_tls: the plain ports that have no counterpart with TLS.
         exposed: the plain ports that other machines can reach.
         habits: by the name of a habit of clients, the users who have it, as pairs of vhost and user.

@@ -10,7 +10,6 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.move_room import has_length_limit
 from node.broker.queues.state import waiting_letters
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.version import Capability
 from node.management.effects.letter_routes import Alternates, Doomed, Route, Routed, route_letter
 from node.management.stats.replicas import QueueStats
 from node.management.view.node import NodeView
@@ -159,13 +158,7 @@ class Forecast:
         return f"no queue takes {by_key}" + (f" at the exchange {exchange!r}" if exchange else "")
 
     def _verb_for_refused(self, queue: QueueRecord) -> str:
-        can_wait = self.view.has_version(queue.group, Capability.WAITING_DEAD_LETTERS)
-        settings = queue.settings
-        return (
-            WAITS
-            if settings.keeps_every_dead_letter or (settings.keeps_dead_letters and can_wait)
-            else DROPPED
-        )
+        return WAITS if queue.settings.keeps_dead_letters else DROPPED
 
     def _overflow_notes(
         self, source: QueueRecord, doomed: Doomed, uid: int, count: int, size_bytes: int, *, passed: list[int]

@@ -15,7 +15,7 @@ from node.management.stats.local import (
     Traffic,
 )
 from node.management.stats.message_stats import add
-from node.management.stats.percentiles import add_latencies, estimate_fine
+from node.management.stats.percentiles import add_latencies
 from node.management.stats.replicas import ShardSamples
 from node.management.stats.shard_queries import ShardQuery, ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
@@ -71,8 +71,6 @@ class ClusterTraffic:
                 self.capacities[name] = value
             elif kind == "fine latencies":
                 self._latencies.setdefault(name, []).append((tuple(value[0]), tuple(value[1])))
-            elif kind == "latencies":
-                self._latencies.setdefault(name, []).append(estimate_fine(value))
             else:
                 self._node_counters.setdefault(key_of(kind, name), []).append(value)
 
@@ -144,12 +142,12 @@ class ClusterStats:
             queues: the uids of those whose counters are needed; None: all. With any, the result may lack all else.
         """
         if queues:
-            return await self._query_traffic(Traffic(list(queues), is_only_queues=True, is_fine=True))
+            return await self._query_traffic(Traffic(list(queues), is_only_queues=True))
         has_queues = queues is None
         now_s = asyncio.get_running_loop().time()
         cached = self._traffic_cache.get(has_queues)
         if cached is None or now_s >= cached[0]:
-            task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [], is_fine=True)))
+            task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [])))
             cached = self._traffic_cache[has_queues] = (now_s + TRAFFIC_CACHE_S, task)
             asyncio.get_running_loop().call_later(
                 TRAFFIC_CACHE_S, self._traffic_cache.pop, has_queues, None

@@ -13,7 +13,6 @@ from node.management.stats.percentiles import add_latencies
 from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import ClientConsumer
-from node.session.monitoring.latencies import coarse_numbers
 from node.session.monitoring.stats import STATES, STUCK, client_name_of, state_of
 
 SCAN_BATCH: Final = 20
@@ -135,9 +134,9 @@ def searchable_names(consumer: Row) -> tuple[str | None, ...]:
 def summarize(
     view: NodeView, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
-    """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits.
+    """One row: the node, how many consumers are stuck, the worst, None, the longest waits, and the latencies.
 
-    The latencies are in coarse buckets for a node of 1.2.0, and at the end of the row in fine ones.
+    The None keeps the later fields where the last release reads them.
     """
     worst: list[tuple[int, int, ConsumerSample]] = []
     count, is_visible = 0, _visibility_filter(choice, name_of)
@@ -164,7 +163,7 @@ def summarize(
                 del longest[WORST_LISTED_MAX:]
         yield None
     rows = [row for *_, seen in worst if (row := describe(seen.session, seen.consumer))]
-    yield [view.node_name, count, rows, coarse_numbers(recent), [uid for _, uid in longest], recent]
+    yield [view.node_name, count, rows, None, [uid for _, uid in longest], recent]
 
 
 def worst_stuck(summaries: Sequence[Sequence[Any]]) -> dict[str, Any]:

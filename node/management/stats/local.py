@@ -23,7 +23,6 @@ from node.management.stats.totals import own_totals
 from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession, Row, RowKind
 from node.session.delivery.consumer import ClientConsumer
-from node.session.monitoring.latencies import coarse_numbers
 from node.system.log_buffer import LogBuffer, LogQuery
 
 DEFAULT_CLOSE_REASON: Final = "Closed via management plugin"
@@ -96,12 +95,12 @@ class CloseUserConnections(CloseConnection, about="close user"):
 class Traffic(Query, about="traffic"):
     """All counters that have counted something, each with what it belongs to. `queues`: only of these uids.
 
-    `is_fine`: the asker takes latencies in fine buckets, which a node of 1.2.0 does not.
+    `is_fine` is always true. Without it, a node of release 1.3 would send its latencies in coarse buckets.
     """
 
     queues: list[int] | None = None
     is_only_queues: bool = False
-    is_fine: bool = False
+    is_fine: bool = True
 
 
 class OwnSamples(Query, about="samples"):
@@ -378,10 +377,7 @@ class LocalStats:
         timed = counters.queue_latencies
         for uid in list(timed) if query.queues is None else query.queues:
             recent = timed[uid].recent(self.view.stopwatch_ms()) if uid in timed else None
-            if query.is_fine:
-                yield recent and ["fine latencies", uid, recent]
-            else:
-                yield recent and ["latencies", uid, coarse_numbers(recent)]
+            yield recent and ["fine latencies", uid, recent]
         # The other nodes know of the exclusive queues of this one, but not what is in them.
         group, wanted = transient_group_of(self.view.node_id), set(query.queues or ())
         machine, cluster_ms = self.view.queues[group], self.view.cluster_ms()

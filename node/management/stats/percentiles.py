@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import accumulate, zip_longest
 from typing import Any, Final
 
-from node.session.monitoring.latencies import AT_CONSUMER, FINE_BOUNDS_MS, FINE_RANGES, Recent
+from node.session.monitoring.latencies import FINE_BOUNDS_MS, Recent
 
 LATENCY_PHASES: Final = ("time_in_queue", "time_at_consumer")
 PERCENTILES: Final = (50, 90, 99)
@@ -16,7 +16,6 @@ def add_latencies(parts: Collection[Recent]) -> Recent:
 
 
 def add_numbers(histograms: Iterable[Sequence[int]]) -> Sequence[int]:
-    """They are all fine, or all coarse."""
     return tuple(map(sum, zip_longest((0,), *histograms, fillvalue=0)))
 
 
@@ -42,19 +41,3 @@ def _show_phase(total_ms: int, *counts: int) -> dict[str, float] | None:
             mean_ms if shortest_ms <= mean_ms <= FINE_BOUNDS_MS[bucket] else shortest_ms
         )
     return shown
-
-
-def estimate_fine(coarse: Sequence[int]) -> Recent:
-    """For a node of 1.2.0, which counts in coarse buckets only. The same rule keeps its times below the longest."""
-    return _estimate_phase(coarse[:AT_CONSUMER]), _estimate_phase(coarse[AT_CONSUMER:])
-
-
-def _estimate_phase(half: Sequence[int]) -> Sequence[int]:
-    *counts, total_ms = half
-    of_mean = bisect_left(FINE_BOUNDS_MS, total_ms // max(sum(counts), 1))
-    fine: list[int] = []
-    for count, (first, end) in zip(counts, FINE_RANGES, strict=True):
-        if count:
-            bucket = of_mean if first <= of_mean < end else first
-            fine += [0] * (bucket - len(fine)) + [count]
-    return total_ms, *fine

@@ -126,8 +126,9 @@ class ClusterHealth:
             return f"has no majority: it does not reach {self.join_names(self.unreachable())}"
         if self._is_held_below_floor():
             return (
-                "waits for a leader of 1.2 to upgrade the data, which needs all nodes to be up with 1.2 or later: "
-                "start those that are down, or stop all nodes and start them with the new release"
+                "waits for a leader of 1.3 to upgrade the data, which needs all nodes to be up with 1.3 or later, "
+                "and none to hold that upgrade open: start those that are down and remove `hold_upgrade`, "
+                "or stop all nodes and start them with the new release"
             )
         groups = ", ".join(map(str, sorted(self._health.leases.lapsed)))
         if not groups and self._health.availability.readiness is Readiness.NO_LEADER:

@@ -1,7 +1,7 @@
 """The id by which release 1.2 knew a publish with an x-dedup-id.
 
-Queues may still remember such ids, and a group stores them until it has `Capability.CONTENT_IDS`. So no byte of them
-can change. Mostly it was the x-dedup-id itself, but copies and the later steps of some frameworks had digests.
+Queues may still remember such ids in data of that release, so no byte of them can change. Mostly it was
+the x-dedup-id itself, but copies and the later steps of some frameworks had digests.
 """
 
 import hashlib

@@ -23,7 +23,6 @@ from node.broker.metadata.records import (
     LinkPermissions,
 )
 from node.broker.queues.commands import Parts
-from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.session.access.access_control import AccessSource, DetachedPrincipal, Principal
 from node.session.access.forwarding import Target, dead_letter_target, may_write_topic, targets_of_policy
@@ -49,8 +48,7 @@ class _Route(NamedTuple):
 
 def confinement_note(maker: Principal, component: str, name: str, target: Target) -> Parts:
     """What must follow the command that makes a route to the target. Mostly that is nothing."""
-    metadata = maker.node.metadata
-    if maker.grant is None or metadata.version < Capability.CONFINED_ROUTES:
+    if maker.grant is None:
         return ()
     exchange, key = target
     if not exchange or may_write_topic(maker, exchange, key):

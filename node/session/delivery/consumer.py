@@ -21,7 +21,6 @@ from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
 from node.broker.queues.commands.consuming import UNPORTIONED_MAX
-from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
@@ -783,9 +782,8 @@ class ClientConsumer:
                 return True
             if now_ms < since_ms + QUICK_CREDIT_MS:
                 return True
-        if node.has_version(self.group, Capability.UNSENT_REPORTS):
-            self.has_unsent = True
-            node.submit(self.group, commands.report_unsent(self.id, has_unsent=True))
+        self.has_unsent = True
+        node.submit(self.group, commands.report_unsent(self.id, has_unsent=True))
         return False
 
     def withdraw_report(self, *, is_deferred: bool = False) -> None:

@@ -16,7 +16,6 @@ from node.broker.queues.death_headers import (
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADER, record_key_of
-from node.broker.version import Capability
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
 from node.message.identity import stamp_as_copy
@@ -198,9 +197,7 @@ class DeadLetterRouter:
         """Rewrite a moved message for its target queue."""
         node, properties = self._context.node, message.properties
         target = node.metadata.topology.queue_by_uid(dead_letter.target)
-        is_move = dead_letter.reason != DeathReason.HANDED_OVER and all(
-            node.has_version(each.group, Capability.LOSSLESS_MOVES) for each in (record, target or record)
-        )
+        is_move = dead_letter.reason != DeathReason.HANDED_OVER
         exchange, key = message.exchange, message.routing_key
         if dead_letter.reason in (DeathReason.REDRIVEN, DeathReason.REDRIVEN_DELAYED) and (
             origin := route_before_death(properties, record.name)

@@ -22,7 +22,6 @@ from node.broker.queues.commands.waiting_letters import set_aside
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.waiting_letters import Obstacle, WaitingLetters
-from node.broker.version import Capability
 from node.message.content_header import STATED_ZERO
 from node.session.context import SessionContext
 from node.session.flow_control.charges import FANOUT
@@ -317,17 +316,12 @@ class DeadLetterForwarder:
     def _gives_up(self, batch: DeadLetterBatch) -> bool:
         """Whether one of its queues is away. The next attempt sets the letters aside for that one."""
         away = list(filter(self._windows.is_away, batch.plan.groups))
-        return bool(away) and self._can_set_aside() and any(each.group in away for each in batch.plan.records)
-
-    def _can_set_aside(self) -> bool:
-        return self._context.node.has_version(self._group, Capability.WAITING_DEAD_LETTERS)
+        return bool(away) and any(each.group in away for each in batch.plan.records)
 
     def _keeps_letters(self) -> bool:
-        """Whether a letter that no queue takes must wait. Until it can be set aside, only `at-least-once` asks that."""
-        if (record := self._router.queue_record()) is None:
-            return False
-        settings = record.settings
-        return settings.keeps_every_dead_letter or (settings.keeps_dead_letters and self._can_set_aside())
+        """Whether a letter that no queue takes must wait."""
+        record = self._router.queue_record()
+        return record is not None and record.settings.keeps_dead_letters
 
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
@@ -421,12 +415,9 @@ class DeadLetterForwarder:
 
         The letters of a deleted queue wait for no binding: nobody could see them, or give them up.
         """
-        if not (dead_letter.target or self._router.is_deleted()) and self._keeps_letters():
-            if not self._can_set_aside():
-                self._sender.pause()
-                return None
-            if prepared.drop_reason is Exit.UNROUTABLE:
-                return _UNTIL_ROUTED
+        may_wait = not (dead_letter.target or self._router.is_deleted()) and self._keeps_letters()
+        if may_wait and prepared.drop_reason is Exit.UNROUTABLE:
+            return _UNTIL_ROUTED
         return prepared.drop_reason if number <= self._synced_through_seq else None
 
     def _show_to_taps(self, record: QueueRecord, packed: bytes, route: RoutePlan) -> None:
@@ -462,9 +453,7 @@ class DeadLetterForwarder:
         """
         waiting, away = self._waiting(), list(filter(self._windows.is_away, batch.route.groups))
         backlogged = self._backlogged(batch.route)
-        if backlogged and not self._can_set_aside():
-            return False
-        if waiting is None and not backlogged and not (away and self._can_set_aside()):
+        if waiting is None and not backlogged and not away:
             return True
         blocked: list[tuple[int, Obstacle]] = []
         for record in batch.route.records:
@@ -572,16 +561,13 @@ class DeadLetterForwarder:
             return Outcome.ARRIVED
         is_kept = batch.is_moved or self._keeps_letters()
         if answer.missing and answer.missing == len(batch.plan.uids) and not batch.blocked.targets:
-            waits = is_kept and self._can_set_aside()
-            batch.note(batch.first, batch.last, _UNTIL_ROUTED if waits else Exit.UNROUTABLE)
+            batch.note(batch.first, batch.last, _UNTIL_ROUTED if is_kept else Exit.UNROUTABLE)
         elif not (answer.refused and is_kept):
             batch.note_refused(
                 answer.refused, batch.blocked if batch.blocked.targets else Exit.TARGET_REFUSED
             )
-        elif self._can_set_aside():
-            batch.note_refused(answer.refused, _until_taken(batch, answer))
         else:
-            return Outcome.REFUSED
+            batch.note_refused(answer.refused, _until_taken(batch, answer))
         return Outcome.ARRIVED
 
     def _takes_back(self, batch: DeadLetterBatch, answer: Answer) -> bool:

@@ -76,10 +76,6 @@ def pack_times(duration_ms: int, count: int) -> int:
     return count << _SUM_BITS + _FINE_BITS * bucket | duration_ms * count
 
 
-def coarse_numbers(recent: Recent) -> list[int]:
-    return _unpack_coarse(_pack_coarse(recent))
-
-
 def _unpack_fine(packed: int) -> tuple[int, ...]:
     counts = packed >> _SUM_BITS
     buckets = -(-counts.bit_length() // _FINE_BITS)

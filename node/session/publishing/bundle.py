@@ -11,16 +11,14 @@ from typing import NamedTuple
 
 from node.broker.queues import commands
 from node.broker.queues.ordering.keys import read_keys
-from node.broker.version import Capability
 from node.message import codec
-from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan, costs_by_settings
 
 
 class HeaderOptions(NamedTuple):
     """What the headers of one message ask of its queues; see `MessageOptions`.
 
-    Of a message with an id, `with_digests` makes the `digests`, and turns `dedup_id` into what release 1.2 takes.
+    Of a message with an id, `with_digests` makes the `digests`, by which queues know it.
     """
 
     dedup_id: bytes = b""
@@ -99,19 +97,16 @@ class Bundle:
             parts = commands.enqueue_with(request_id, target, self.count, self.packed, self.options)
         return commands.trace(self.trace_flags) + parts if self.trace_flags else parts
 
-    def divide(self, node: NodeInterface, priorities: Sequence[int], ttls_ms: Sequence[int]) -> list[Bundle]:
+    def divide(self, priorities: Sequence[int], ttls_ms: Sequence[int]) -> list[Bundle]:
         """Return the parts that are one command each, with their options. The columns: `codec.option_columns`."""
         columns: list[Sequence[int]] = [ttls_ms, (), ()]
         dedup_ids: Sequence[bytes] = ()
-        has_digests = False
         if self.header_options:
             each = [self.header_options.get(position, NO_HEADER_OPTIONS) for position in range(self.count)]
-            dedup_ids, columns[1], columns[2], digests = zip(*each, strict=True)
-            if has_digests := any(digests) and _know_digests(node, self.plan.groups):
-                dedup_ids = digests
+            _, columns[1], columns[2], dedup_ids = zip(*each, strict=True)
         parts = self._positions_by_command(priorities) if priorities and self.count > 1 else ()
         if len(parts) <= 1:
-            self._set_options(priorities[0] if priorities else 0, dedup_ids, columns, has_digests)
+            self._set_options(priorities[0] if priorities else 0, dedup_ids, columns)
             return [self]
         records, bundles = codec.split(self.packed), []
         for positions in parts:
@@ -129,7 +124,6 @@ class Bundle:
                 priorities[positions[0]],
                 [dedup_ids[at] for at in positions] if dedup_ids else (),
                 [[column[at] for at in positions] if column else () for column in columns],
-                has_digests,
             )
             bundles.append(part)
         return bundles
@@ -143,9 +137,7 @@ class Bundle:
             order = sorted(order, key=priority_at)
         return sorted([list(same) for _, same in groupby(order, priority_at)])
 
-    def _set_options(
-        self, priority: int, dedup_ids: Sequence[bytes], columns: list[Sequence[int]], has_digests: bool
-    ) -> None:
+    def _set_options(self, priority: int, dedup_ids: Sequence[bytes], columns: list[Sequence[int]]) -> None:
         times_ms = [-1, 0, 0]
         differing: list[Sequence[int]] = []
         for field, column in enumerate(columns):
@@ -159,18 +151,7 @@ class Bundle:
         options = commands.MessageOptions(
             priority, times_ms[0], times_ms[1], times_ms[2], shared.source_uid, shared.source_low, shared.source_seq,
             ids, shared.bcc, commands.TimeColumns(*differing) if differing else None, shared.named,
-            has_digests and ids != (), shared.move, shared.was_dead_letter,
+            ids != (), shared.move, shared.was_dead_letter,
         )  # fmt: skip
         if options != NO_OPTIONS:
             self.options = options
-
-
-def _know_digests(node: NodeInterface, groups: Sequence[int]) -> bool:
-    """Whether these groups take `MessageOptions.has_digests`.
-
-    They all do once any group has the capability, because every node then runs this code. The version of a shard alone
-    would not do: a node that has just started may see an old one, and that is when clients resend.
-    """
-    return node.metadata.version >= Capability.CONTENT_IDS or any(
-        node.has_version(group, Capability.CONTENT_IDS) for group in groups
-    )

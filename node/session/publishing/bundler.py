@@ -134,7 +134,7 @@ class Bundler:
                 if bundle.header_options:
                     receipt.only = 0
                 if columns or bundle.header_options:
-                    bundles += bundle.divide(session.node, *columns[:2] if columns else ((), ()))
+                    bundles += bundle.divide(*columns[:2] if columns else ((), ()))
                 else:
                     bundles += (bundle,)
             receipt.bundles = []

@@ -27,5 +27,5 @@ def with_digests(
     else:
         former, bare_id = former_id(dedup_id, headers), dedup_id
     return _new_tuple(
-        HeaderOptions, (former, delay_ms, deliver_at_ms, pack_digests(content, former, bare_id))
+        HeaderOptions, (dedup_id, delay_ms, deliver_at_ms, pack_digests(content, former, bare_id))
     )

@@ -162,11 +162,6 @@ class RoutePlan:
         plan.records = [record if each.uid == record.uid else each for each in self.records]
         return plan
 
-    @property
-    def has_conditional(self) -> bool:
-        """Whether `conditional` has been worked out."""
-        return self._conditional_variant is not None
-
     def conditional(self, bits_of: Callable[[int], int]) -> RoutePlan:
         """The plan for messages that some queues take only on a condition; see `CONDITION_BITS`.
 

@@ -72,8 +72,7 @@ export interface Status {
   shards: Shard[];
   /** Risks in how the cluster is set up. */
   warnings: { name: string; text: string }[];
-  /** Behind a balancer, a node of 1.2 may answer, and it has no such field. */
-  upgrade?: Upgrade;
+  upgrade: Upgrade;
 }
 
 /** The lists but `cures` have the names of nodes. All are empty when no upgrade is under way. */

@@ -7,7 +7,7 @@ export type QueueId = Pick<Queue, "vhost" | "name">;
 export interface Preview extends QueueId {
   /** How many would go. Absent: the queue is down. */
   messages: number | undefined;
-  /** The ETag for a deletion, or the bound for a purge. A purge has none while a node runs release 1.2. */
+  /** The ETag for a deletion, or the bound for a purge. */
   token: string | undefined;
 }
 

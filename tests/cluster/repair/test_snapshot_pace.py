@@ -158,7 +158,6 @@ def test_short_transfer_does_not_wait_for_the_copies_of_backlogs() -> None:
         entry=Mock(),
         write=Mock(),
         messenger=Mock(),
-        begin_rows=Mock(),
     )
     for gid, peer in ((1, 2), (1, 3), (1, 5), (1, 4), (2, 5)):
         senders.offer(groups[gid], peer)
@@ -176,7 +175,6 @@ def test_transfers_to_a_stuck_member_hold_up_no_other_member() -> None:
         bytes_per_s_max=0,
         entry=Mock(),
         write=Mock(),
-        begin_rows=Mock(),
         messenger=Messenger(envelopes.__getitem__, ()),
     )
     for group in groups.values():

@@ -141,14 +141,9 @@ name cluster_name peers shards replicas data amqp http metrics_tls cluster defau
 {{- end }}
 {{- end }}
 
-{{/* Not empty if image.tag names release 1.2, to which a held upgrade can go back. It refuses hold_upgrade, even as false. */}}
-{{- define "warren.runsLastRelease" -}}
-{{- if regexMatch `^v?1\.2(\.|-|$)` .Values.image.tag }}true{{ end }}
-{{- end }}
-
 {{- define "warren.holdsUpgrade" -}}
 {{- $isSet := not (has ((.Values.settings).hold_upgrade | default false | toString | lower) (list "false" "0" "no" "off")) }}
-{{- if and $isSet (not (include "warren.runsLastRelease" .)) }}true{{ end }}
+{{- if $isSet }}true{{ end }}
 {{- end }}
 
 {{- define "warren.processes" -}}

@@ -124,7 +124,7 @@
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $full }}
 {{- range .spec.template.spec.containers }}
 {{- range .env }}
-{{- if and (eq .name "WARREN_HOLD_UPGRADE") (not (hasKey $settings "hold_upgrade")) (not (include "warren.runsLastRelease" $)) }}
+{{- if and (eq .name "WARREN_HOLD_UPGRADE") (not (hasKey $settings "hold_upgrade")) }}
 {{- if not (contains "WARREN_HOLD_UPGRADE" (toString $.Values.extraEnv)) }}
 {{- fail "settings.hold_upgrade is set for this cluster, and missing in these values. Without it, a held upgrade would finish for good: set it to true, or to false if you mean that. Nothing was changed." }}
 {{- end }}

@@ -13,10 +13,9 @@ from functools import lru_cache
 from operator import methodcaller
 from typing import Final
 
-from cluster.replication.version import FLOOR
 from node.broker.regex.automaton import CACHED_PATTERNS_MAX, Automaton, decode_automaton
-from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern, is_long_list
-from node.broker.version import Behaviour, Capability
+from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern
+from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, PreconditionFailed
 
 OLD_PATTERN_SIZE_MAX: Final = 255
@@ -32,14 +31,6 @@ def check_pattern(pattern: str) -> None:
     """Raise 406 for a pattern that is invalid, too long or too complex."""
     if not _LITERAL_PREFIX_PATTERN.fullmatch(pattern):
         compile_pattern(pattern)
-
-
-def version_of_patterns(*patterns: str) -> Behaviour:
-    """The version that all nodes need before patterns are stored as text, which each node compiles by itself.
-
-    A node that cannot compile a permission would refuse what the others allow.
-    """
-    return Capability.LONG_LISTS if any(map(is_long_list, patterns)) else Behaviour(FLOOR)
 
 
 def check_pattern_sizes(*patterns: str, version: int) -> None:

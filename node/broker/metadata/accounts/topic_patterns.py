@@ -11,7 +11,6 @@ from node.broker.metadata.accounts.permissions import (
     allows,
     check_pattern,
     expand_variables,
-    version_of_patterns,
 )
 from node.broker.metadata.accounts.topic_levels import (
     escape_inner_dots,
@@ -25,7 +24,6 @@ from node.broker.regex.syntax_tree import PatternError, Tree
 from node.broker.regex.template import VARIABLE_PLACEHOLDERS, Template
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule, check_list, is_filter_list
 from node.broker.topics.names import routing_key_of
-from node.broker.version import Behaviour
 
 ALLOW_ALL: Final = (".*", "^.*", "^.*$")
 CLIENT_ID_VARIABLE: Final = "{client_id}"
@@ -85,12 +83,6 @@ def check_topic_pattern(pattern: str, user: str, vhost: str) -> None:
         check_list(pattern)
     else:
         check_pattern(expand_variables(pattern, user, vhost))
-
-
-def version_of_topic_patterns(*patterns: str, user: str, vhost: str) -> Behaviour:
-    """See `version_of_patterns`."""
-    expanded = [expand_variables(each, user, vhost) for each in patterns if not is_filter_list(each)]
-    return version_of_patterns(*expanded)
 
 
 def allows_key(

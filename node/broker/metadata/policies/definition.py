@@ -15,7 +15,6 @@ from node.broker.argument_tables import (
     encode_table,
     erlang_term,
 )
-from node.broker.metadata.accounts.permissions import version_of_patterns
 from node.broker.queue_arguments import (
     LIMIT_SORT_KEYS,
     QUEUE_ARGUMENTS,
@@ -90,9 +89,7 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
 
 def version_of_definition(definition: Arguments) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
-    version = version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
-    upstreams = definition.get("federation-upstream-pattern")
-    return max(version, version_of_patterns(upstreams)) if isinstance(upstreams, str) else version
+    return version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
 
 
 def validation_error(key: str, value: Any, *, is_operator: bool) -> str:

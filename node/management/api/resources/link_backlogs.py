@@ -29,7 +29,6 @@ async def with_backlogs(request: ApiRequest, links: list[Row]) -> list[Row]:
 
 
 def _places_of(link: Row) -> list[Row]:
-    """The rows of release 1.2 lack these fields."""
     return list(filter(None, [*link.get("buffers", ()), link.get("source_queue")]))
 
 

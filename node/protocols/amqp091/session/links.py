@@ -1,7 +1,6 @@
 """The server's side of wire/link_methods.py: what another Warren's link, or one of this node, asks of a channel."""
 
 from node.broker.queues.commands.links import release_link, sequence_of
-from node.broker.version import Capability
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire.link_methods import (
@@ -64,11 +63,11 @@ def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
 
 
 def mark_dead_letters(channel: AmqpChannel, _method: LinkDeadLetters) -> None:
-    """A redrive will follow their x-death. Until all nodes can read that mark, they arrive without it."""
+    """A redrive will follow their x-death."""
     session = channel.session
     if session.kind is not LINK or not isinstance(channel.numbering, Numbering):
         raise AccessRefused("only a link of this cluster may publish dead letters")
-    channel.numbering.are_dead_letters = session.node.metadata.version >= Capability.LINKED_DEAD_LETTERS
+    channel.numbering.are_dead_letters = True
 
 
 def release(channel: AmqpChannel, method: LinkRelease) -> Script:

@@ -19,7 +19,7 @@ SUBSCRIBERS_QUEUE: Final = "amq.warren.subscribers"
 exclusive and auto-delete queues, and MQTT's clients. Before release 1.3, it is a queue that is missing."""
 DELAYED_ARGUMENT: Final = "x-warren-due-times"
 """Of a passive queue.declare: in place of its two counts, the reply says when the first and the last delayed message
-are due, in seconds since the epoch, or has 0. It then names `DUE_TIMES_QUEUE`. Release 1.2 ignores the argument."""
+are due, in seconds since the epoch, or has 0. It then names `DUE_TIMES_QUEUE`. A cluster of release 1.2 ignores it."""
 DUE_TIMES_QUEUE: Final = "amq.warren.due-times"
 DUE_S_MAX: Final = (1 << 32) - 1
 """It stands for any later time too."""

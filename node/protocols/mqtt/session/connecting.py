@@ -20,7 +20,6 @@ from node.broker.topics.subscriptions import (
     queue_names_of,
     session_queue_name,
 )
-from node.broker.version import Capability
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import Connect, Will
 from node.protocols.mqtt.records import pack_will
@@ -328,7 +327,7 @@ def end_connection(session: MqttClient, first_unsent: int) -> None:
     del session.service.sessions[session.id]
     session.context.consumers.submit_settlements(session.home)
     node, heard_ts = session.node, 0
-    if session.has_will and node.has_version(session.home, Capability.DATED_RETAINED):
+    if session.has_will:
         heard_ts = node.cluster_ms() - (node.now_ms() - (session.mqtt.silent_since_ms or node.now_ms()))
     command = mqtt_commands.end_connection(
         0,

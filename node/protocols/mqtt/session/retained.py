@@ -14,7 +14,6 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
 from node.broker.queues.mqtt.retained import UNDATED, Date
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Capability
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_stored
 from node.protocols.mqtt.session.delivery.options import MESSAGE_OVERHEAD_BYTES, Options
@@ -49,9 +48,7 @@ def store_command(
         bytes_max=options.retained_bytes_max,
         source=will[0],
         number=will[1],
-        date=date
-        if service.node.has_version(service.shard_of(vhost), Capability.DATED_RETAINED)
-        else UNDATED,
+        date=date,
     )
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.permissions import check_pattern, version_of_patterns
+from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import Permission
 from node.management.api import errors
@@ -69,7 +69,6 @@ class OnePermission(Resource, path="permissions/{vhost}/{user}", read_tag=ADMIN,
         user, vhost = user_and_vhost(request)
         for pattern in patterns:
             await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
-        await request.require(await asyncio.to_thread(version_of_patterns, *patterns))
         before = request.metadata.accounts.permission(user, vhost)
         await request.change(
             f"user {user!r} in vhost {vhost!r}: {Permission(*patterns)}",

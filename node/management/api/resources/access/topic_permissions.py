@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 from node.broker.metadata import changes
-from node.broker.metadata.accounts.topic_patterns import check_topic_pattern, version_of_topic_patterns
+from node.broker.metadata.accounts.topic_patterns import check_topic_pattern
 from node.broker.metadata.conditions import Kind, Subject
 from node.broker.metadata.records import TopicPermission
 from node.limits import NAME_BYTES_MAX
@@ -82,9 +82,6 @@ class TopicPermissionsOfUserInVhost(
         for pattern in (write, read):
             # This caches the automaton for the command.
             await asyncio.to_thread(check_topic_pattern, pattern, user, vhost)
-        await request.require(
-            await asyncio.to_thread(version_of_topic_patterns, write, read, user=user, vhost=vhost)
-        )
         before = request.metadata.accounts.topic_permission(user, vhost, exchange)
         await request.change(
             f"user {user!r} at exchange {exchange!r} in vhost {vhost!r}: {TopicPermission(write, read)}",

@@ -205,7 +205,6 @@ async def _describe(request: ApiRequest, draining: Sequence[int] = ()) -> dict[s
         "node": status.node,
         "is_current": is_current,
         "has_majority": request.view.health.has_majority(),
-        "can_change": True,  # the scale hook of the chart of 1.2 reads it
         "replicas": status.replicas,
         "failures_tolerated": status.failures_tolerated,
         "last_backup_ms": status.last_backup_ms,

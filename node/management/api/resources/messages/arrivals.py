@@ -16,7 +16,6 @@ from node.broker.effects import MessagesSent
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.move_room import Misfit, has_length_limit, takes_every_move
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
@@ -42,7 +41,7 @@ _FIELD_BY_MISFIT: Final = {
 }
 
 Send = Callable[[list[FoundMessage]], Awaitable[int | MessagesSent]]
-"""Takes messages from the source for a target, and returns those that it still had. Release 1.2 only counts them."""
+"""Takes messages from the source for a target, and returns those that it still had, or their number."""
 
 
 def split_loads[S: Selection](body: S) -> tuple[S, dict[int, Load]]:
@@ -152,7 +151,6 @@ class Arrivals:
         elif takes_every_move(target.settings) or not messages:
             return messages
         else:
-            await self._request.require(Capability.LOSSLESS_MOVES)
             offered = [(each.record, each.size_bytes) for each in messages]
             delayed = (at for at, each in enumerate(messages) if each.run.state == MessageState.DELAYED)
             delayed_from = None if are_its_own else next(delayed, None)

@@ -13,7 +13,6 @@ from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
-from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Size, is_number, takes
@@ -64,10 +63,8 @@ class BrowseParams(SearchParams):
 
 
 class OpenSearch(NamedTuple):
-    """`bound` is None until all nodes know of bounds."""
-
     search: Search
-    bound: Bound | None
+    bound: Bound
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
@@ -84,8 +81,6 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         record = await authorized_queue(request)
         params = browse_params(request)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
-        if params.order == "log":
-            await request.require(Capability.COMPLETE_SELECTIONS)
         search, bound = await search_in(
             request,
             record,
@@ -111,8 +106,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                 left_bytes -= size_bytes
                 await yield_if_due()
         rest = await continuation(request, record, search, bound)
-        if bound is not None:
-            rest["until"] = str(bound)
+        rest["until"] = str(bound)
         await add_consumer_details(request, messages)
         return {"messages": messages, **rest}
 
@@ -216,8 +210,6 @@ async def search_in(
     """
     filters = filters_in(record, params, states)
     is_retained = MessageState.RETAINED in filters.states
-    if filters.more_headers or filters.message_id or params.until:
-        await request.require(Capability.COMPLETE_SELECTIONS)
     position, _, until = (params.cursor or "").partition(CURSOR_BOUND_SEPARATOR)
     cursor, made_in, provenance = _read_cursor(position) if params.cursor else (None, 0, NO_PROVENANCE)
     bound = await _bound_of(request, record, params, until, is_retained=is_retained)
@@ -231,15 +223,14 @@ async def search_in(
         if cursor is not None and made_in != generation:
             _, places = await translate(stats, record, [provenance])
             cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
-        bound = bound and await bound.in_generation(stats, record, generation)
+        bound = await bound.in_generation(stats, record, generation)
         # A rank among the ready messages exists only in the queue's order.
-        if bound is not None and ordered_states is not None and filters.position <= 1:
+        if ordered_states is not None and filters.position <= 1:
             ordered = tuple([state for state in filters.states if state in ordered_states])
             filters = replace(filters, ordered_states=ordered)
     if cursor is not None and cursor.is_by_place and filters.ordered_states is None:
         raise errors.bad_request("from must be the next of an earlier response, with the same parameters")
-    if bound is not None:
-        filters = replace(filters, end=bound.place.place, now_ms=bound.began_ms)
+    filters = replace(filters, end=bound.place.place, now_ms=bound.began_ms)
     if record.group in request.view.shards:
         local = local_search(request.view, record.group, record.uid, filters, cursor)
         local.demand = Demand(count + 1, page_bytes_max, body_bytes_max)
@@ -270,13 +261,11 @@ def filters_in(
 
 async def _bound_of(
     request: ApiRequest, record: QueueRecord, params: SearchParams, in_cursor: str, *, is_retained: bool
-) -> Bound | None:
+) -> Bound:
     if in_cursor:
         return Bound.parse(in_cursor, "from")
     if params.until:
         return Bound.parse(params.until, "until")
-    if request.metadata.version < Capability.COMPLETE_SELECTIONS:
-        return None
     return await Bound.present(request.node.stats, record, is_retained=is_retained)
 
 
@@ -292,15 +281,15 @@ def _read_cursor(text: str) -> tuple[Cursor, int, Provenance]:
     return cursor, numbers[0], Provenance._make(numbers[1:])
 
 
-def cursor_text(cursor: Cursor, generation: int, provenance: Provenance, bound: Bound | None) -> str:
+def cursor_text(cursor: Cursor, generation: int, provenance: Provenance, bound: Bound) -> str:
     text = str(cursor)
     if generation:
         text += CURSOR_GENERATION_SEPARATOR + ".".join(map(str, (generation, *provenance)))
-    return text if bound is None else f"{text}{CURSOR_BOUND_SEPARATOR}{bound}"
+    return f"{text}{CURSOR_BOUND_SEPARATOR}{bound}"
 
 
 async def continuation(
-    request: ApiRequest, record: QueueRecord, search: Search, bound: Bound | None
+    request: ApiRequest, record: QueueRecord, search: Search, bound: Bound
 ) -> dict[str, Any]:
     """End a search with `check_not_moved`. Returns the response fields needed to resume it, also after moves."""
     cursor = search.cursor

@@ -6,7 +6,6 @@ from contextlib import aclosing
 from typing import Final
 
 from node.broker.queues.browse import MessageState
-from node.broker.version import Capability
 from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LARGE_MESSAGE_BYTES, Payload, Resource
@@ -38,7 +37,6 @@ class DumpMessages(Resource, path="queues/{vhost}/{queue}/dump", is_long=True):
         A line of JSON has `ids`, `next` and `unreadable`. The messages follow in the internal form of `warren dump`.
         """
         record = await authorized_queue(request)
-        await request.require(Capability.COMPLETE_SELECTIONS)
         params = browse_params(request)
         count = min(params.count, PAGE_MESSAGES_MAX)
         search, bound = await search_in(

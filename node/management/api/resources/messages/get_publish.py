@@ -7,7 +7,6 @@ from contextlib import aclosing
 from typing import Any, Literal
 
 from node.broker.metadata.records import QueueRecord
-from node.broker.version import Capability
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, Properties, Size, takes
@@ -132,12 +131,11 @@ def _describe_rejection(request: ApiRequest, route: Route, full_uids: Sequence[i
     if not full:
         return f"a queue is full or moving, and rejected the message; {OTHERS_UNKNOWN_TEXT}"
     cause = f"{_name_queues(full)} {'is' if len(full) == 1 else 'are'} full and rejected the message"
-    is_complete = all(request.view.has_version(queue.group, Capability.ALL_REFUSALS) for queue in full)
     rejecting = set(full_uids)
     takers = [f"the MQTT clients at {', '.join(route.mqtt_nodes)}"] if route.mqtt_nodes else []
     if others := [queue for queue in route.queues if queue.uid not in rejecting]:
         takers.insert(0, _name_queues(others))
-    if route.is_random or (others and not is_complete):
+    if route.is_random:
         return f"{cause}; {OTHERS_UNKNOWN_TEXT}"
     if not takers:
         return f"{cause}; no queue has it"

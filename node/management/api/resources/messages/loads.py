@@ -16,7 +16,6 @@ from node.broker.queues import commands
 from node.broker.queues.commands.links import sequence_of, skip_numbers
 from node.broker.queues.death_headers import queues_of_deaths
 from node.broker.queues.move_room import takes_every_move
-from node.broker.version import Capability
 from node.errors import AccessRefused
 from node.limits import DELIVER_AT_MS_MAX
 from node.management.api import errors
@@ -81,7 +80,7 @@ class QueueLoads(Resource, path="queues/{vhost}/{queue}/loads"):
 
         With `checks_deaths`, the caller needs the permission to write to each queue in the x-death of a dead letter.
         """
-        record = await _target(request)
+        record = await authorized_queue(request, action="write")
         return {
             **_limits_of(request)._asdict(),
             "takes_all": takes_every_move(record.settings),
@@ -95,7 +94,7 @@ class PreviewLoad(Resource, path="dry-run/queues/{vhost}/{queue}/loads", serves_
     @takes(query=PreviewParams, has_messages=True)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Count the messages that fit, and say in `misfit` why the next does not. The rest is for the next request."""
-        record, params = await _target(request), request.params(PreviewParams)
+        record, params = await authorized_queue(request, action="write"), request.params(PreviewParams)
         messages, now_ms = await _checked_messages(request), request.view.log_time(record.group)
         # No limit counts a delayed message.
         ready = {at: _offered(each) for at, each in enumerate(messages) if each.deliver_at_ms <= now_ms}
@@ -116,7 +115,7 @@ class QueueLoad(Resource, path="queues/{vhost}/{queue}/loads/{load}"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its state: `round` counts how often it has ended, and `stored` the messages since then."""
-        return _state(await _next_number(request, await _target(request)))
+        return _state(await _next_number(request, await authorized_queue(request, action="write")))
 
     @takes(query=BatchParams, has_messages=True)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
@@ -124,7 +123,7 @@ class QueueLoad(Resource, path="queues/{vhost}/{queue}/loads/{load}"):
 
         Returns the state. If none was stored for lack of room, `misfit` says why.
         """
-        record = await _target(request)
+        record = await authorized_queue(request, action="write")
         params = request.params(BatchParams)
         first = _first_number(params.round) + min(params.first, ROUND_NUMBERS - 1)
         messages = await _checked_messages(request)
@@ -147,7 +146,7 @@ class EndLoad(Resource, path="queues/{vhost}/{queue}/loads/{load}/end"):
     @takes(RoundBody)
     async def post(self, request: ApiRequest) -> None:
         """End a `round`, unless it has ended."""
-        record = await _target(request)
+        record = await authorized_queue(request, action="write")
         first = _first_number(request.body(RoundBody).round)
         if not 0 < (count := await _next_number(request, record) - first) < ROUND_NUMBERS:
             return
@@ -160,12 +159,6 @@ class EndLoad(Resource, path="queues/{vhost}/{queue}/loads/{load}/end"):
             action="load_messages",
             count=lambda _: count,
         )
-
-
-async def _target(request: ApiRequest) -> QueueRecord:
-    record = await authorized_queue(request, action="write")
-    await request.require(Capability.LOSSLESS_MOVES)
-    return record
 
 
 def _limits_of(request: ApiRequest) -> LoadLimits:

@@ -14,7 +14,6 @@ from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
 from node.broker.queues.move_room import has_length_limit
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Milliseconds, takes
 from node.management.api.request import ApiRequest
@@ -152,7 +151,7 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     if loads.get(target.uid) == FILLED:  # the rest is only counted, so a low limit would only cost requests
         body = body.model_copy(update={"limit": Selection.model_fields["limit"].default})
     order = _dry_run_order(target) if is_dry_run else "complete"
-    page = await select(request, body, record, changeable=_movable_states(request, record), order=order)
+    page = await select(request, body, record, changeable=WAITING, order=order)
     arrivals = Arrivals(request, record, page, loads)
     if is_dry_run:
         await arrivals.count(target, page.matches)
@@ -167,7 +166,7 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
     body, loads = split_loads(request.body(Selection))
     order: Order = "queue" if is_dry_run else "complete"  # any of the targets may have a length limit
-    page = await select(request, body, record, changeable=_movable_states(request, record), order=order)
+    page = await select(request, body, record, changeable=WAITING, order=order)
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
         # A publisher's own x-death would send its message to any queue, with the rights of the caller.
@@ -203,14 +202,6 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
 def _dry_run_order(target: QueueRecord) -> Order:
     """Where room is limited, the order decides which messages get it. Elsewhere the log's order is cheaper."""
     return "queue" if has_length_limit(target.settings) else "log"
-
-
-def _movable_states(request: ApiRequest, record: QueueRecord) -> tuple[MessageState, ...]:
-    return (
-        WAITING
-        if request.view.has_version(record.group, Capability.LOSSLESS_MOVES)
-        else (MessageState.READY,)
-    )
 
 
 async def _target_of(request: ApiRequest, name: str) -> QueueRecord | None:

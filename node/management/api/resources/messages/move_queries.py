@@ -46,13 +46,6 @@ class MoveProgress(ShardQuery, about="move_progress"):
     last: int
 
 
-class ForwardingCounts(ShardQuery, about="forwarding_counts"):
-    """Only a node of release 1.2 asks this: an outbox's first and next number, and the duplicates of a source."""
-
-    uid: int
-    source_uid: int
-
-
 class Progress(NamedTuple):
     """The first number for whose message the target has not answered, and how many messages it has not stored."""
 
@@ -136,15 +129,12 @@ async def answer_room(view: NodeView, query: QueueRoom) -> AsyncIterator[list[An
         yield [[group], misfits]
 
 
-async def answer_progress(view: NodeView, query: MoveProgress | ForwardingCounts) -> AsyncIterator[list[Any]]:
+async def answer_progress(view: NodeView, query: MoveProgress) -> AsyncIterator[list[Any]]:
     (group,) = query.shards
     if (machine := view.shards.get(group)) is None:
         yield [[]]
     elif (queue := machine.stored_queues().get(query.uid)) is None:
         yield [[group]]
-    elif isinstance(query, ForwardingCounts):
-        count = queue.sources[query.source_uid].duplicates if query.source_uid in queue.sources else 0
-        yield [[group], [queue.outbox.first_due_number, queue.outbox.next_number, count]]
     else:
         taken_back = queue.outbox.count_taken_back(query.first, query.last)
         yield [[group], [_first_unanswered(queue.outbox, query.target_uid), taken_back]]

@@ -174,7 +174,7 @@ def _unpack_found(row: Any, body: bytes) -> FoundMessage:
 
 
 def _pack_filters(filters: Filters) -> Row:
-    """A field that has its default is left out, because release 1.2 fails on one that it does not know."""
+    """A field that has its default is left out, because the last release fails on one that it does not know."""
     names = filters.names
     given = [each.name for each in fields(filters) if getattr(filters, each.name) != each.default]
     return {name: getattr(filters, name) for name in given} | {

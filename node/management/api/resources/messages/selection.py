@@ -65,7 +65,7 @@ class SelectedPage:
     """
 
     generation: int
-    bound: Bound | None
+    bound: Bound
     began_ms: int
     matches: list[FoundMessage] = field(default_factory=list)
     rest: dict[str, Any] = field(default_factory=dict)
@@ -116,8 +116,8 @@ async def select(
     search, bound = await search_in(
         request, record, body, states, ordered_states=ordered_states, count=limit, body_bytes_max=0
     )
-    began_ms = request.view.log_time(record.group) if bound is None else bound.began_ms
-    if bound is not None and order == "complete":
+    began_ms = bound.began_ms
+    if order == "complete":
         search.filters = replace(
             search.filters, except_due_ms=due_ms if delay_ms is None else began_ms + delay_ms
         )

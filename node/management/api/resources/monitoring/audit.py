@@ -45,7 +45,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """List the changes, newest first. Returns `items`, and the cursor `next`; a page before the last may be empty.
 
-        `is_recording` is always true. `is_complete` is false if older records are out of reach.
+        `is_complete` is false if older records are out of reach.
         `displaced` lists each `user` whose records up to `until_ms` have made room for newer ones.
         """
         params, view = request.params(AuditParams), request.view
@@ -68,7 +68,6 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
                 for each in found.records
             ],
             "next": str(found.next_id) if found.next_id else None,
-            "is_recording": True,  # `warren audit` of release 1.2 needs it
             "is_complete": found.is_complete,
             "displaced": [
                 {"user": user or None, "until_ms": until_ms}

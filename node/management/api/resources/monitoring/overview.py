@@ -4,7 +4,6 @@ from typing import Any
 
 import node
 from node.broker.exchanges.exchange_type import ExchangeType
-from node.broker.version import Capability
 from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, Tag
@@ -21,7 +20,7 @@ from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.deliveries import LONG_WAIT_MS, WORST_LISTED_MAX, worst_stuck
 from node.management.stats.local import DeliverySummary
 from node.management.stats.message_stats import churn_rates, message_stats
-from node.management.stats.percentiles import add_latencies, estimate_fine, show_latencies
+from node.management.stats.percentiles import add_latencies, show_latencies
 from node.management.stats.queue_reader import add_lengths
 from node.management.stats.time_series import RETENTION
 
@@ -65,7 +64,7 @@ class Overview(Resource, path="overview"):
             "message_stats": stats,
             "churn_rates": churn_rates(traffic.churn),
             "retirement": (status.standby or {}).get("retirement"),
-            "takes_relays": request.metadata.version >= Capability.MIGRATION_RELAYS,
+            "takes_relays": True,  # `warren migrate` sets up no relay without it
         }
         for protocol in PROTOCOL_STATS:
             overview |= protocol.overview(request.view, [each.protocol for each in request.node.ports])
@@ -120,8 +119,7 @@ async def show_deliveries(request: ApiRequest) -> dict[str, Any]:
     It covers what the caller may see.
     """
     rows = (await request.node.queries.ask_all(DeliverySummary(visibility_filter(request)))).rows
-    nodes, _, _, _, uids = zip(*[row[:5] for row in rows], strict=True)
-    recent = [row[5] if len(row) > 5 else estimate_fine(row[3]) for row in rows]
+    nodes, _, _, _, uids, recent = zip(*rows, strict=True)
     return {
         **show_latencies(add_latencies(recent)),
         "longest_waits": await _longest_waits(request, sorted({uid for each in uids for uid in each})),

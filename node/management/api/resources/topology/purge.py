@@ -8,7 +8,6 @@ from node.broker.metadata.conditions import Subject
 from node.broker.metadata.declare_checks import locked_error
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands import PurgeBound
-from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import is_number, takes
 from node.management.api.request import ApiRequest
@@ -57,7 +56,7 @@ class QueueContentsDryRun(Resource, path="dry-run/queues/{vhost}/{queue}/content
     """What a purge would take."""
 
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
-        """Count it as `removed`, and change nothing. Once all nodes are upgraded, it gives a `bound` for the purge."""
+        """Count it as `removed`, and change nothing. It also gives a `bound` for the purge."""
         record = await _purgeable_queue(request)
         await request.node.changes.queue_barrier(record)
         stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
@@ -67,8 +66,6 @@ class QueueContentsDryRun(Resource, path="dry-run/queues/{vhost}/{queue}/content
         if stats.waiting_letters:
             causes = show_waiting(record, stats.waiting_letters)["waiting_dead_letters"]["causes"]
             removed += sum([cause["messages"] for cause in causes])
-        if request.metadata.version < Capability.COMPLETE_SELECTIONS:
-            return {"removed": removed}
         # The end is read after the count, so it covers all that were counted.
         generation, end = await _end_of(request, record)
         bound = PurgeBound(generation, end, stats.ready)
@@ -80,7 +77,6 @@ async def _read_bound(request: ApiRequest, text: str) -> tuple[int, PurgeBound]:
     numbers = [int(part) if is_number(part, NUMBER_DIGITS_MAX) else UINT64_LIMIT for part in text.split(".")]
     if len(numbers) != 1 + len(PurgeBound._fields) or max(numbers) >= UINT64_LIMIT:
         raise errors.bad_request("bound must be that of a dry run")
-    await request.require(Capability.COMPLETE_SELECTIONS)
     uid, bound = numbers[0], PurgeBound._make(numbers[1:])
     record = await _purgeable_queue(request)
     generation, _ = await _end_of(request, record)

@@ -25,7 +25,7 @@ from node.broker.metadata.declare_checks import (
 from node.broker.metadata.records import QueueRecord
 from node.broker.quantities import normalize_arguments
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
-from node.broker.version import NEWEST, Capability
+from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound, PreconditionFailed
 from node.management.api import errors
 from node.management.api.parsing.models import Arguments, Flag, Model, Object, takes
@@ -198,8 +198,6 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Delete it, optionally only `if-unused`, or `if-empty`: if its `messages_total` is 0."""
         record, params = find_queue(request), request.params(DeleteParams)
         uid = record.uid if request.is_conditional else None
-        if params.if_empty and request.metadata.version < Capability.TOTAL_COUNTS:
-            await _check_empty(request, record)
         flags = {"if_unused": params.if_unused, "if_empty": params.if_empty, "counts_all": True}
         async with request.client() as client:
             removal = await client.run(declare.delete_queue, "queue", request["queue"], **flags, uid=uid)
@@ -248,15 +246,6 @@ class QueueDryRun(Resource, path="dry-run/queues/{vhost}/{queue}", serves_retire
         proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
         return await preview(request, proposal)
-
-
-async def _check_empty(request: ApiRequest, record: QueueRecord) -> None:
-    """Until all nodes are upgraded, a shard looks only at the ready messages. Raises 400 for any other."""
-    await request.require_access("configure", "queue", record.name)
-    await request.node.changes.queue_barrier(record)
-    queue_stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
-    if queue_stats is None or queue_stats.total:
-        raise PreconditionFailed(f"{describe_queue(record.vhost, record.name)} not empty")
 
 
 def _arguments_to_change(request: ApiRequest) -> dict[str, Any]:

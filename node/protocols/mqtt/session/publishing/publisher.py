@@ -19,7 +19,6 @@ from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, IF_SHORT_BIT
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.retained import date_of
-from node.broker.version import Capability
 from node.connection.answer_order import AnswerOrder
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
@@ -501,13 +500,6 @@ class Publishing:
 
     def _plan_for_qos0(self, plan: RoutePlan) -> RoutePlan:
         """Only the shard of a subscriber's queue knows its length, and whether it has a client. So that decides."""
-        session = self.session
-        if (
-            not plan.has_conditional
-            and session.service.options.queues_qos0
-            and not all(session.node.has_version(group, Capability.IF_SHORT) for group in plan.groups)
-        ):
-            return plan
         return plan.conditional(self._qos0_conditions)
 
     def _qos0_conditions(self, uid: int) -> int:
@@ -515,7 +507,7 @@ class Publishing:
         queue, record = node.metadata.subscribers.queue(uid), node.metadata.topology.queue_by_uid(uid)
         if queue is None or record is None:
             return 0
-        bits = IF_SHORT_BIT if node.has_version(record.group, Capability.IF_SHORT) else 0
+        bits = IF_SHORT_BIT
         if queue.session and not self.session.service.options.queues_qos0:
             bits |= IF_HAS_CONSUMER_BIT
         return bits

@@ -217,8 +217,7 @@ class Interest:
     # Receiving
 
     def receive(self, effect: PeerAnnouncement) -> None:
-        # Release 1.2 sends a further field, which means nothing under leases.
-        announcement = Announcement(*json.loads(effect.payload)[: len(Announcement._fields)])
+        announcement = Announcement(*json.loads(effect.payload))
         peer, topics = effect.origin, self._topics
         if announcement.is_first:
             self._join_uid_by_peer[peer], self._partial_table_peers[peer], topics.remote[peer] = (
