@@ -51,7 +51,10 @@ class Behaviour(IntEnum):
     Messages that wait for a busy client are recalled, and keep their turn of a rate.
     """
     RELEASE_1_4 = version.RELEASE_1_4
-    """One client's trouble stops nobody else."""
+    """One client's trouble stops nobody else.
+
+    A consumer timeout is a failure of the consumer's oldest delivery.
+    """
 
 
 NEWEST = max(Behaviour)

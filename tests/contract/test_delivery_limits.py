@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.contract.broker import WITNESS, Broker
+from node.broker.metadata import changes
+from tests.contract.broker import VHOST, WITNESS, Broker
 from tests.contract.drivers import amqp10
 from tests.contract.fixtures import subscriber_under
 from tests.contract.situations import TRANSACTIONAL
@@ -40,6 +41,18 @@ def test_acks_make_room_within_the_limit(broker: Broker, subscriber_under, sees)
         assert len(subscriber.messages) == count
         subscriber.ack()
     sees("`x-max-unacked` holds messages back", subscriber)
+
+
+@TRANSACTIONAL
+def test_consumer_timeout_fails_only_the_oldest_delivery(broker: Broker) -> None:
+    route = {"dead-letter-exchange": "amq.topic", "dead-letter-routing-key": "t"}
+    definition = {"consumer-timeout": 2_000, "delivery-limit": 0, **route}
+    store = broker.add_store()
+    broker.change(changes.set_policy(0, VHOST, "limits", pattern="", definition=definition))
+    worker = broker.subscriber("orders")
+    broker.client(WITNESS).publish("orders", count=3)
+    broker.wait(2_500)
+    assert (len(worker.messages), broker.cores[1].shards[1].counts(store.uid)[0]) == (3, 1)
 
 
 @pytest.mark.each_choice

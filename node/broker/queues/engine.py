@@ -19,7 +19,7 @@ from node.broker.queues.kind import Ranges
 from node.broker.queues.removal import total_count
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
-from node.broker.queues.state.consumer import PORTION_RUNS, Consumer
+from node.broker.queues.state.consumer import NO_NODE, PORTION_RUNS, Consumer
 from node.broker.queues.state.consumer_registry import ConsumerRegistry
 from node.broker.queues.state.id_pool import IdPool
 from node.broker.queues.state.id_timers import DedupIdTimers
@@ -477,10 +477,24 @@ class Engine:
             if consumer.timeout_ms and 0 < consumer.deadline() <= self.now
         ]
         overdue.sort(key=lambda each: each.key)
+        if self.version >= Behaviour.RELEASE_1_4 and queue.kind.HAS_COMPETING_CONSUMERS:
+            self._fail_oldest_deliveries(queue, overdue)
         yield from self.take_back_most(queue, overdue, failed=False)
         for consumer in overdue:
             self.time_out(consumer, queue)
         return bool(overdue)
+
+    def _fail_oldest_deliveries(self, queue: Queue, overdue: list[Consumer]) -> None:
+        """Take from each consumer the message that it has held longest, and count a failure of that one.
+
+        The others may only have waited behind it. A holder of reserved deliveries has no client that could have failed.
+        """
+        runs: list[Run] = []
+        for consumer in overdue:
+            if consumer.key[0] != NO_NODE:
+                oldest_id = consumer.first_unacked_id(1)
+                runs += self.release(consumer, queue, (oldest_id, oldest_id))
+        queue.kind.take_back(queue, self, runs, failed=True)
 
     def _delayed_release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""

@@ -8,10 +8,9 @@ from typing import Final
 
 from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.broker.queues.engine import Engine
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer import NO_NODE, Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
-NO_NODE: Final = 0
 _HELD_BACK_KEY_BASE: Final = 1 << 62
 """The keys of `try_reserve_for_lost_node` begin here, above the uids of stored sessions."""
 

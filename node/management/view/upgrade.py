@@ -7,7 +7,9 @@ from cluster.multiraft.host import Host
 from cluster.roster import node_name_of
 from node.management.interfaces import UpgradeStatus
 
-CURES: Final[tuple[str, ...]] = ()
+CURES: Final[tuple[str, ...]] = (
+    "A job that always outlasts the consumer timeout reaches its delivery limit.",
+)
 """What needs the newest version, in the words of users: each `Capability`, and each new rule of `apply`."""
 
 

@@ -10,8 +10,8 @@ from node.broker.queues.commands.fields import unpack_flags
 from node.broker.queues.commands.framing import decode_exact, decode_u64_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.link_consumers import try_reserve
-from node.broker.queues.reservations import NO_NODE, try_reserve_for_lost_node
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.reservations import try_reserve_for_lost_node
+from node.broker.queues.state.consumer import NO_NODE, Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.version import Behaviour

@@ -5,8 +5,7 @@ from node.broker.effects import Rejection
 from node.broker.queues.commands.consuming import GET_SETTLES_ON_SEND_BIT, GET_SOME_STRUCT, GET_STRUCT
 from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.engine import Engine
-from node.broker.queues.reservations import NO_NODE
-from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer import NO_NODE, Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 

@@ -24,7 +24,7 @@ from node.broker.queues.commands.links import (
     sequence_of,
 )
 from node.broker.queues.engine import Engine
-from node.broker.queues.state.consumer import Consumer
+from node.broker.queues.state.consumer import NO_NODE, Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
@@ -78,7 +78,7 @@ def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> b
     """Keep what a detached consumer holds for its link. False: nothing has changed."""
     if not ((consumer.link and consumer.unacked) or engine.awaits_link_reconnect(consumer, queue)):
         return False
-    key = (reservations.NO_NODE, consumer.sequences[-1][1])
+    key = (NO_NODE, consumer.sequences[-1][1])
     if key in engine.consumers.by_key:
         return False
     engine.consumers.remove(consumer, queue)

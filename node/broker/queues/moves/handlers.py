@@ -12,7 +12,7 @@ from node.broker.queues.legacy import empty_moves
 from node.broker.queues.moves.commands import decode_seal, decode_windows
 from node.broker.queues.moves.rows import import_rows
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
-from node.broker.queues.reservations import NO_NODE
+from node.broker.queues.state.consumer import NO_NODE
 from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour

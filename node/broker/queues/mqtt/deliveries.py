@@ -7,7 +7,7 @@ from node.broker.queues.kind import Ranges
 from node.broker.queues.mqtt.commands import QUEUE_PACKET_ID_MAX
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.consumer import Consumer, ConsumerKey
+from node.broker.queues.state.consumer import NO_NODE, Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import attempted
 from node.broker.version import Behaviour
@@ -83,4 +83,4 @@ def _requeue_unsent(consumer: Consumer, queue: Queue, first_id: int, now: int) -
 
 
 def _reservation_key(session: Session) -> ConsumerKey:
-    return reservations.NO_NODE, session.uid
+    return NO_NODE, session.uid

@@ -18,6 +18,8 @@ HeldRun = tuple[int, Run]
 """The first delivery id, and the run. Delivery `first_id + k` is message `first_record + k` of the command."""
 ConsumerKey = tuple[int, int]
 """A node, and the id that this node has given to a session or a consumer."""
+NO_NODE = 0
+"""The node in the key of a holder of reserved deliveries; see reservations.py."""
 
 HELD_SHIFT = 10
 """The deliveries of a consumer are kept and saved in chunks of 2 ** HELD_SHIFT delivery ids. So to settle one of a

@@ -76,6 +76,12 @@ def test_consumer_timeout_passes_the_key_on():
     assert [scene.attach(2), scene.sleep(100), scene.ack("a1")] == ["", "a1", "a2"]
 
 
+@pytest.mark.parametrize("fairness", [{}, {"x_fair_by": "routing-key"}], ids=str)
+def test_message_that_times_out_too_often_frees_its_key(fairness):
+    scene = started("a1 a2", x_consumer_timeout=100, x_delivery_limit=1, **fairness)
+    assert [scene.attach(2), scene.sleep(100), scene.attach(3), scene.sleep(100)] == ["", "a1", "", "a2"]
+
+
 def test_expired_message_is_skipped_wherever_it_is_parked():
     scene = started("a1 a2 b1")
     scene.publish("b2", ttl_ms=10)

@@ -81,13 +81,13 @@ def test_counts_outlast_the_leader_and_what_its_client_held_may_be_a_duplicate(a
     assert dict(zip(numbers(link), counts(link), strict=True)) == {0: 2, 1: 1, 2: 0}
 
 
-def test_consumer_timeout_leaves_a_possible_duplicate_but_no_failure() -> None:
+def test_consumer_timeout_leaves_the_later_delivery_a_possible_duplicate_but_no_failure() -> None:
     site = Site()
     retries = {"x-delayed-retry-type": "returned", "x-delayed-retry-min": 10, "x-delayed-retry-max": 600_000}
-    site.declare({"x-consumer-timeout": 1000, "x-delivery-limit": 0, **retries}, count=1)
-    slow = jms_receiver(site, 1)
+    site.declare({"x-consumer-timeout": 1000, "x-delivery-limit": 0, **retries}, count=2)
+    slow = jms_receiver(site, 2)
     site.until(lambda: slow.detached, step_ms=50)
     link = jms_receiver(site, 9)
     site.until(lambda: link.deliveries)
     answer(site, link, p.RELEASED)
-    assert counts(link) == [1, 1]
+    assert (numbers(link), counts(link)) == ([1, 1], [1, 1])
