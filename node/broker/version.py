@@ -54,6 +54,7 @@ class Behaviour(IntEnum):
     """One client's trouble stops nobody else.
 
     A consumer timeout is a failure of the consumer's oldest delivery.
+    Waiting dead letters can be deleted, moved and redriven one by one.
     """
 
 
@@ -63,3 +64,5 @@ NEWEST = max(Behaviour)
 
 class Capability:
     """The version above the floor from which all nodes can do a thing. In an enum, all would be a single member."""
+
+    SELECTED_LETTERS = Behaviour.RELEASE_1_4  # a selection covers the dead letters that wait

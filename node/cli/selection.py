@@ -34,8 +34,8 @@ def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
     )
     parser.add_argument(
         "--state",
-        choices=("ready", "unacked", "delayed", *more_states),
-        help="only messages in this state",
+        choices=("ready", "unacked", "delayed", "waiting", *more_states),
+        help="only messages in this state; waiting: the dead letters that have not left the queue",
     )
     parser.add_argument("--key", metavar="KEY", help="only messages with this routing key")
     exchange = parser.add_argument(

@@ -5,7 +5,9 @@ import random
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageAction, MessageOptions, MessageRange, Parts, QueueConfig, links
+from node.broker.queues.commands.admin import WAITING_LETTERS
 from node.broker.queues.commands.publishing import Move
+from node.broker.queues.commands.waiting_letters import set_aside
 from node.broker.queues.state.books import Exit
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -24,9 +26,10 @@ LIMITS: tuple[Table, ...] = (
 
 
 def make_transfer_commands(rng: random.Random, ts: int, index: int, offset: int) -> Parts:
-    """The lives of four new queues, for this offset in the entry of this time and index."""
-    uid = rng.randrange(7_000_000, 8_000_000, 4)
-    return _move(rng, uid, ts, index, offset) + _resumed_load(rng, uid + 2) + _deletion_if_empty(uid + 3)
+    """The lives of five new queues, for this offset in the entry of this time and index."""
+    uid = rng.randrange(7_000_000, 8_000_000, 5)
+    made = _move(rng, uid, ts, index, offset) + _resumed_load(rng, uid + 2) + _deletion_if_empty(uid + 3)
+    return made + _selected_letters(uid + 4, uid + 1, index, offset + sum(map(len, made)))
 
 
 def _move(rng: random.Random, source: int, ts: int, index: int, offset: int) -> Parts:
@@ -43,6 +46,18 @@ def _move(rng: random.Random, source: int, ts: int, index: int, offset: int) -> 
     made += _enqueue(target, options)
     made += _enqueue(target, options._replace(source_seq=COUNT + 1, deliver_at_ms=ts + DELAY_MS))
     return made + commands.dead_letters_done(source, last, [(3, last, Exit.TAKEN_BACK)])
+
+
+def _selected_letters(source: int, target: int, index: int, offset: int) -> Parts:
+    """Of four waiting dead letters, one is deleted. Two are moved, and their target refuses the second."""
+    made = _create(source, {"x-max-length": 0, "x-dead-letter-exchange": "dead"})
+    deleted = MessageRange(index, offset + sum(map(len, made)), 1, 1, WAITING_LETTERS)
+    made += _enqueue(source, MessageOptions()) + set_aside(source, COUNT, ())
+    made += commands.message_op(1, source, MessageAction.DELETE, 0, [deleted])
+    made += commands.message_op(
+        1, source, MessageAction.MOVE, target, [deleted._replace(first_record=0, messages=3)]
+    )
+    return made + commands.dead_letters_done(source, COUNT + 2, [(COUNT + 2, COUNT + 2, Exit.TAKEN_BACK)])
 
 
 def _resumed_load(rng: random.Random, uid: int) -> Parts:

@@ -52,7 +52,7 @@ def test_a_log_notices_if_a_change_of_its_version_is_undone(
     ("target", "as_before"),
     [
         ("move_target.takes_every_move", lambda _settings: True),
-        ("message_ops.Behaviour", SimpleNamespace(RELEASE_1_3=NEWEST + 1)),
+        ("message_ops.Behaviour", SimpleNamespace(RELEASE_1_3=NEWEST + 1, RELEASE_1_4=NEWEST + 1)),
         ("outbox_exits.OutboxExits._insert", lambda _exits, _runs: None),
         ("numbered.decode_exact", lambda *values: (*decode_exact(*values)[:2], 0)),
         (

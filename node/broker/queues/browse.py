@@ -6,16 +6,18 @@ changes its state meanwhile may be found twice or not at all; log_order.py has a
 """
 
 from bisect import bisect_right
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from enum import IntEnum
 from functools import partial
-from heapq import heappop, heappush, heapreplace
-from itertools import chain, islice
-from typing import NamedTuple
+from heapq import heappop, heappush, heapreplace, merge
+from itertools import islice
+from operator import itemgetter
+from typing import Final, NamedTuple
 
 from cluster.replication.steps import Steps
 from node.broker.queues.sequence import Segment, resume, runs_of, sequence_of
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
+from node.broker.queues.state.dead_letter_outbox import LetterLine, NumberedDeadLetter
 from node.broker.queues.state.delayed import DueRun
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -57,7 +59,12 @@ class MessageState(IntEnum):
     READY = 2
     DELAYED = 3
     RETAINED = 4  # the word of the API for a history, which is read by position, without `browse`
-    OUTBOX = 5  # a dead letter that waits to be forwarded
+    OUTBOX = 5  # anywhere in the outbox: one of the next two, or a message that is being moved
+    WAITING = 6  # a dead letter that cannot go now
+    LEAVING = 7  # a dead letter that is being forwarded. It waits if that fails
+
+
+LETTER_STATES: Final = (MessageState.WAITING, MessageState.LEAVING)
 
 
 class BrowsedRun(NamedTuple):
@@ -69,6 +76,8 @@ class BrowsedRun(NamedTuple):
         returns: how often they came back from a consumer.
         expires_ms: when they expire, 0: never.
         since_ms: when the consumer got them. 0: unknown, because the consumer has no timeout.
+            For dead letters, when they died.
+        death_reason: the `DeathReason` of dead letters in one of the `LETTER_STATES`, else 0.
     """
 
     position: Position
@@ -77,6 +86,7 @@ class BrowsedRun(NamedTuple):
     returns: int
     expires_ms: int
     since_ms: int = 0
+    death_reason: int = 0
 
 
 def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
@@ -104,8 +114,10 @@ def browse(
     if state == MessageState.READY:
         yield from _browse_ready(queue, start, behind)
         return
-    find = _browse_outbox if state == MessageState.OUTBOX else _browse_held
-    while batch := find(queue, start):
+    if state >= MessageState.OUTBOX:
+        yield from _browse_outbox(queue, state, start[2])
+        return
+    while batch := _browse_held(queue, start):
         start = cursor_after(batch[-1], batch[-1].messages)
         yield batch
 
@@ -253,15 +265,37 @@ def _first_read_ahead(consumer: Consumer) -> tuple[int, Run | None]:
 # --- dead letters ------------------------------------------------------------------------------------
 
 
-def _browse_outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
-    batch, runs = [], queue.outbox.runs_from_number(start[2])
-    if (waiting := queue.outbox.waiting) is not None:
-        runs = chain(waiting.runs_from_number(start[2], waiting.lines), runs)
-    for first, dead_letter in islice(runs, RUNS_AT_ONCE):
-        skipped = max(start[2] - first, 0)
-        run = last_part(dead_letter.run, skipped)
-        batch.append(browsed_run((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
-    return batch
+def letter_lines(queue: Queue, state: MessageState) -> list[LetterLine]:
+    """The lines of the outbox that have the messages in a state. That of LEAVING has moved messages too."""
+    if state == MessageState.OUTBOX:
+        return queue.outbox.lines
+    if state == MessageState.LEAVING:
+        return [queue.outbox] if queue.outbox.run_count else []
+    waiting = queue.outbox.waiting
+    return [] if waiting is None else [waiting.lines[key] for key in waiting.keys_of_unmoved()]
+
+
+def browsed_letters(letters: Iterable[NumberedDeadLetter], state: MessageState) -> list[BrowsedRun]:
+    """Those of some runs of its `letter_lines` that are in a state."""
+    if state == MessageState.OUTBOX:
+        return [browsed_run((0, 0, first, *each.run[:3]), state, each.run) for first, each in letters]
+    return [
+        BrowsedRun((0, 0, first, *run[:3]), state, run[COUNT], returns_of(run), 0, ts, reason)
+        for first, (reason, ts, run, target) in letters
+        if not target
+    ]
+
+
+def _browse_outbox(queue: Queue, state: MessageState, number: int) -> Iterator[list[BrowsedRun]]:
+    while True:
+        lines = [line.runs_from_number(number) for line in letter_lines(queue, state)]
+        if not (letters := list(islice(merge(*lines, key=itemgetter(0)), RUNS_AT_ONCE))):
+            return
+        first, letter = letters[0]
+        if first < number:
+            letters[0] = (number, letter._replace(run=last_part(letter.run, number - first)))
+        yield browsed_letters(letters, state)
+        number = letters[-1][0] + letters[-1][1].run[COUNT]
 
 
 # --- delayed messages --------------------------------------------------------------------------------

@@ -19,6 +19,7 @@ from node.message.field_types import (
     cut_to_shortstr,
 )
 from node.message.properties import BasicProperties
+from node.message.records import Record
 
 REASONS = {
     DeathReason.REJECTED: "rejected",
@@ -95,6 +96,25 @@ def with_death_headers(
     if has_key:
         headers.pop("CC", None)
     return replace(properties, headers=headers, expiration=None)
+
+
+def as_unrouted_letter(
+    message: Record, dead_letter: DeadLetter, *, queue: str, is_dead_letter: bool
+) -> BasicProperties:
+    """The properties with which a waiting dead letter is shown, dumped and moved; see `with_death_headers`.
+
+    They say why it died, and lack the `expiration` by which it would expire again. It keeps its exchange and its keys.
+    """
+    properties = message.properties
+    return with_death_headers(
+        properties,
+        dead_letter,
+        queue=queue,
+        exchange=message.exchange,
+        routing_keys=routing_keys_of(message.routing_key, properties),
+        is_dead_letter=is_dead_letter and queues_of_deaths(properties.headers or {}) is not None,
+        has_key=False,
+    )
 
 
 def route_before_death(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:

@@ -1,7 +1,7 @@
 """Browses a queue by the places of its messages in the log, whatever their states.
 
-A message keeps its place while it is delivered, returned, delayed or overtaken. So this order meets each message once,
-however the queue changes between two steps, and on whichever replica it goes on.
+A message keeps its place while it is delivered, returned, delayed, overtaken or a dead letter. So this order meets each
+message once, however the queue changes between two steps, and on whichever replica it goes on.
 """
 
 from bisect import bisect_left, bisect_right
@@ -12,16 +12,20 @@ from typing import Final, NamedTuple
 
 from cluster.replication.steps import Steps
 from node.broker.queues.browse import (
+    LETTER_STATES,
     RUNS_AT_ONCE,
     BrowsedRun,
     MessageState,
+    browsed_letters,
     browsed_run,
     empty_steps,
     held_chunks,
+    letter_lines,
     without_first,
 )
 from node.broker.queues.sequence import SKIPPED_AT_ONCE, Chunk, ascends, chunks_of, sequence_of
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.dead_letter_outbox import LetterLine, letters_of_entries
 from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.returned import Place
@@ -85,7 +89,21 @@ def is_in_log_order(queue: Queue, states: Container[MessageState]) -> Steps[bool
         return False
     if MessageState.DELAYED in states and queue.delayed.count:
         return False
-    return MessageState.READY not in states or (yield from ascends(_ready_chunks(queue)))
+    chunks = _ready_chunks(queue) if MessageState.READY in states else []
+    match _lines_in(queue, states):
+        case [(_, line)]:
+            chunks += [
+                [each.run for _, each in part] if isinstance(part, list) else part[1] for part in line.parts()
+            ]
+        case [_, _, *_]:
+            return False
+    return (yield from ascends(chunks))
+
+
+def _lines_in(queue: Queue, states: Container[MessageState]) -> list[tuple[MessageState, LetterLine]]:
+    return [
+        (state, line) for state in LETTER_STATES if state in states for line in letter_lines(queue, state)
+    ]
 
 
 def _ready_chunks(queue: Queue) -> list[Chunk]:
@@ -105,6 +123,12 @@ def _sources_from(queue: Queue, states: Container[MessageState], first: int) -> 
         makers += [partial(_ready_source, chunk) for chunk in _ready_chunks(queue)]
     if MessageState.DELAYED in states:
         makers += [partial(_delayed_source, each) for each in queue.delayed.remainders()]
+    for state, line in _lines_in(queue, states):
+        for part in line.parts():
+            if isinstance(part, list):
+                makers.append(partial(_loose_source, partial(browsed_letters, part, state)))
+            else:
+                makers.append(partial(_letter_source, state, part[1]))
     sources = []
     for made, make in enumerate(makers, 1):
         if (source := make()).high >= first:
@@ -164,3 +188,10 @@ def _delayed_source(remainder: BlockRemainder) -> _Source:
         ]
 
     return _Source(*columns.bounds(remainder.block, LOG_INDEX), indexes, read)
+
+
+def _letter_source(state: MessageState, block: bytes) -> _Source:
+    def read(first: int, last: int) -> list[BrowsedRun]:
+        return browsed_letters([(0, each) for each in letters_of_entries(block, first, last)], state)
+
+    return _Source(*columns.bounds(block, LOG_INDEX), partial(columns.column, block, LOG_INDEX), read)

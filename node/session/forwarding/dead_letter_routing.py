@@ -7,6 +7,7 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.death_headers import (
+    as_unrouted_letter,
     is_cycle,
     route_before_death,
     routing_keys_of,
@@ -14,7 +15,7 @@ from node.broker.queues.death_headers import (
     without_deaths,
 )
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
+from node.broker.queues.state.dead_letter_outbox import NO_RUN, DeadLetter, DeathReason
 from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADER, record_key_of
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
@@ -29,7 +30,6 @@ CACHED_TEMPLATES_MAX = 1024
 """All forwarders of a node together cache so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
 CACHEABLE_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
-_NO_RUN = (0, 0, 0, 0, 0, 0, (0, 0, 0))
 
 
 class Arrival(NamedTuple):
@@ -145,7 +145,7 @@ class DeadLetterRouter:
             head,
             properties,
             dead_letter.reason,
-            0 if dead_letter.target else dead_letter.ts // 1000,
+            dead_letter.ts // 1000 if dead_letter.has_died else 0,
             arrival,
             dead_letter.target,
         )
@@ -203,7 +203,12 @@ class DeadLetterRouter:
             origin := route_before_death(properties, record.name)
         ):
             _, exchange, key = origin
-        if not (is_move or arrival.is_dead_letter):
+        if dead_letter.has_died:
+            has_history = arrival.is_dead_letter
+            properties = as_unrouted_letter(
+                message, dead_letter, queue=record.name, is_dead_letter=has_history
+            )
+        elif not (is_move or arrival.is_dead_letter):
             properties = without_deaths(properties)
         (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
         if dead_letter.reason == DeathReason.HANDED_OVER:
@@ -231,7 +236,7 @@ def address_letter(death: Death, message: Record, arrival: Arrival) -> tuple[lis
     keys = [own_key] if own_key is not None else routing_keys + commands.unpack_bcc_keys(arrival.bcc)
     properties = with_death_headers(
         before,
-        DeadLetter(death.reason, death.ts, _NO_RUN),
+        DeadLetter(death.reason, death.ts, NO_RUN),
         queue=death.queue,
         exchange=message.exchange,
         routing_keys=routing_keys,

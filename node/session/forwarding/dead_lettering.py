@@ -375,7 +375,7 @@ class DeadLetterForwarder:
                 dead_letter.due_ms,
                 prepared.bcc,
                 move if prepared.is_move else None,
-                prepared.is_move and arrival.is_dead_letter,
+                prepared.is_move and (arrival.is_dead_letter or dead_letter.has_died),
             )
             if batch is None or not batch.is_continued_by(number, route, options, is_moved=is_moved):
                 following = DeadLetterBatch(number, route, options, is_moved=is_moved)

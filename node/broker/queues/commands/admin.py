@@ -51,6 +51,8 @@ HAS_UNIQUE_IDS = 1 << 29
 """Likewise for `EntryTraits.keys`, and then for `EntryTraits.unique_ids`."""
 MESSAGE_OP_STRUCT = struct.Struct(">QQBQ")
 MESSAGE_RANGE = struct.Struct(">QIIIQ")
+WAITING_LETTERS = (1 << 64) - 1
+"""As `MessageRange.due_ms`: the messages were waiting dead letters (`Behaviour.RELEASE_1_4`)."""
 PAUSE_STRUCT = struct.Struct(">QQB")
 
 
@@ -132,7 +134,7 @@ class MessageRange(NamedTuple):
         index: log index of the command.
         command_offset: where it begins in the entry.
         first_record, messages: which of its messages.
-        due_ms: when they are due, as browsed. 0: they were ready.
+        due_ms: when they are due, as browsed. 0: they were ready. See also `WAITING_LETTERS`.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -282,6 +284,7 @@ def message_op(
     Args:
         value: the uid of the queue that they go to, or the time at which delayed messages are ready; else 0.
         selection: the messages. Before `Behaviour.RELEASE_1_3`, only DELETE and DELAY find delayed ones.
+            DELAY finds no waiting dead letter.
     """
     encoded = b"".join([MESSAGE_RANGE.pack(*each) for each in selection])
     return frame(CommandKind.MESSAGE_OP, MESSAGE_OP_STRUCT.pack(request_id, uid, action, value) + encoded)

@@ -249,6 +249,8 @@ def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
         queue, action, value, selection, meta.ts, version=engine.version, hints=engine.cut_block_hints
     )
     engine.unsaved_runs += count
+    if queue.outbox.waiting is not None:
+        engine.index_waiting_letters(queue)
     engine.changed(queue)
     if engine.version >= Behaviour.RELEASE_1_3 and action in (MessageAction.MOVE, MessageAction.REDRIVE):
         engine.effects.reply(meta, request_id, MessagesSent(count, first_number))

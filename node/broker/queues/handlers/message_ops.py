@@ -1,7 +1,7 @@
 """Deletes, moves, redrives or delays selected messages of a queue: the command `message_op`.
 
 A message is selected by log index, command offset and record. It is skipped if it has left the queue since it was
-browsed, or if a consumer holds it.
+browsed, if a consumer holds it, or if it has become a dead letter since. So is a dead letter that no longer waits.
 
 The blocks that have selected messages are found and cut in steps, which change nothing. The last step puts the results
 in place. So no reader sees the queue half changed, and no step unpacks more than one block or the selection.
@@ -13,9 +13,10 @@ from typing import Final, NamedTuple
 
 from cluster.replication.steps import Steps
 from node.broker.queues.commands import MessageAction, MessageRange, Range
+from node.broker.queues.commands.admin import WAITING_LETTERS
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason, LinePart, NumberedDeadLetter
 from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder, DueRun, Split
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
@@ -33,6 +34,7 @@ from node.broker.queues.state.runs import (
     last_part,
     size_of,
 )
+from node.broker.queues.state.waiting_letters import LineKey, WaitingLine
 from node.broker.version import Behaviour
 
 SelectedRanges = dict[tuple[int, int], list[Range]]
@@ -59,18 +61,24 @@ def apply_action(
 ) -> Steps[int]:
     """Apply an action to the selected messages that are in the queue. Returns their number; see `message_op`."""
     takes_delayed = version >= Behaviour.RELEASE_1_3 or action in (MessageAction.DELETE, MessageAction.DELAY)
+    letters = _LetterCuts([])
+    if version >= Behaviour.RELEASE_1_4 and action is not MessageAction.DELAY:
+        letters = _LetterCuts([each for each in selection if each.due_ms == WAITING_LETTERS])
+        selection = [each for each in selection if each.due_ms != WAITING_LETTERS]
     delayed = _DelayedCuts([each for each in selection if each.due_ms and takes_delayed])
     ready = _ReadyCuts(_ranges_by_command(selection))
     yield
+    yield from letters.prepare(queue)
     found = yield from delayed.prepare(queue)
     yield from ready.prepare(queue, sum([each.messages for each in selection]) - found, hints)
     delayed_items = delayed.take(queue)
     ready_runs = _take_ready(queue, ready)
     items = delayed_items + [(now, run) for run in ready_runs]
-    runs = [run for _, run in items]
+    runs, dead_letters = [run for _, run in items], letters.take(queue)
     match action:
         case MessageAction.DELETE:
             queue.drop(runs, Exit.REMOVED)
+            queue.drop([each.run for each in dead_letters], Exit.ABANDONED)
         case MessageAction.DELAY:
             due = max(value, now)
             for was_due, run in items:
@@ -88,7 +96,9 @@ def apply_action(
             queue.send(ready_runs, reason, value, now)
             for due, run in delayed_items:
                 queue.send([run], reason_if_delayed, value, due)
-    return sum([run[COUNT] for run in runs])
+            for each in dead_letters:  # by the books they are in the outbox already
+                queue.outbox.append(each._replace(target=value))
+    return sum(map(count_of, runs)) + sum([each.run[COUNT] for each in dead_letters])
 
 
 def _ranges_by_command(selection: Iterable[MessageRange]) -> SelectedRanges:
@@ -334,3 +344,58 @@ class _DelayedCuts:
         stop = columns.count_up_to(block, DUE_COLUMN, self._dues[-1])
         items = BlockRemainder(columns.select(block, [(start, stop)])).items() if start < stop else []
         return [at for at, item in enumerate(items, start) if self._is_match(item)]
+
+
+# --- waiting dead letters ----------------------------------------------------------------------------
+
+
+class _LetterCuts:
+    """Builds in steps what will be left of each line that has selected letters. `take` puts these in place."""
+
+    def __init__(self, selection: Sequence[MessageRange]) -> None:
+        self._selected = _ranges_by_command(selection)
+        self._indexes = sorted({index for index, _ in self._selected})
+        self._missing_count = sum([each.messages for each in selection])
+        self._rests: dict[LineKey, WaitingLine] = {}
+        self._taken: list[NumberedDeadLetter] = []
+
+    def prepare(self, queue: Queue) -> Steps[None]:
+        if (waiting := queue.outbox.waiting) is None:
+            return
+        for key in waiting.keys_of_unmoved():
+            if not self._missing_count:
+                return
+            line, rest = waiting.lines[key], WaitingLine()
+            for passed, part in enumerate(line.parts(), 1):
+                if self._may_match(part):
+                    self._cut(line.letters_in(part), rest)
+                    yield
+                elif isinstance(part, tuple):
+                    rest.add_block(*part, packed.size_of(part[1]))
+                    if not passed % SKIPPED_BLOCKS_MAX:
+                        yield
+            if rest.message_count < line.message_count:
+                self._rests[key] = rest
+
+    def take(self, queue: Queue) -> list[DeadLetter]:
+        """Remove the selected letters, and return them in their order."""
+        for key, rest in self._rests.items():
+            assert queue.outbox.waiting is not None
+            queue.outbox.waiting.replace(key, rest)
+        return [letter for _, letter in sorted(self._taken)]
+
+    def _may_match(self, part: LinePart) -> bool:
+        if isinstance(part, list):
+            return True
+        return self._missing_count > 0 and packed.may_have_entries(self._indexes, part[1])
+
+    def _cut(self, letters: list[NumberedDeadLetter], rest: WaitingLine) -> None:
+        """Each letter keeps its number, by which a target knows that it has it."""
+        for first, letter in letters:
+            left, cut = _cut_by(self._selected, letter.run)
+            number_of_record_0 = first - letter.run[FIRST]
+            for run in left:
+                rest.add(number_of_record_0 + run[FIRST], letter._replace(run=run))
+            for run in cut:
+                self._taken.append((number_of_record_0 + run[FIRST], letter._replace(run=run)))
+                self._missing_count -= run[COUNT]

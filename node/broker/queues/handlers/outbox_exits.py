@@ -42,22 +42,33 @@ class OutboxExits:
 
     def finish(self, index: int) -> Steps[None]:
         """`index` is that of the present entry."""
-        queue, runs = self._queue, [each.run for each in self._taken_back]
-        if not runs:
+        if not self._taken_back:
             return
-        self._engine.unsaved_runs += len(runs)
+        queue = self._queue
+        self._engine.unsaved_runs += len(self._taken_back)
         if queue.has_ended:  # they have no place any more, so they are offered again under new numbers
             for letter in self._taken_back:
                 queue.outbox.append(letter)
             return
         queue.outbox.note_taken_back(self._taken_back_numbers)
+        messages = self._taken_back
+        if queue.settings.dead_letters:  # what was moved while it waited is a dead letter again
+            messages = [each for each in self._taken_back if not each.has_died]
+            for letter in self._taken_back:
+                if letter.has_died:
+                    queue.outbox.append(letter._replace(target=0))
+        if messages:
+            yield from self._put_back(messages, index)
+
+    def _put_back(self, messages: list[DeadLetter], index: int) -> Steps[None]:
+        queue, runs = self._queue, [each.run for each in messages]
         count = sum(map(count_of, runs))
         queue.count_exit(Exit.TAKEN_BACK, count, runs)
         queue.books.received += count
-        for letter in self._taken_back:
+        for letter in messages:
             if letter.due_ms:
                 queue.delay(letter.run, letter.due_ms)
-        ready = [each.run for each in self._taken_back if not each.due_ms]
+        ready = [each.run for each in messages if not each.due_ms]
         if delivered := [run for run in ready if run[RETURNS]]:
             queue.make_ready_again(sorted(delivered))
         if undelivered := [run for run in ready if not run[RETURNS]]:

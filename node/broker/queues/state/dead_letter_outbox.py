@@ -19,6 +19,8 @@ RUNS_PER_BLOCK = 256
 """Runs of dead letters in one block."""
 COLUMN_COUNT: Final = packed.RUN_COLUMN_COUNT + 3
 """The columns of a block: those of the runs, then reason, time and target."""
+NO_RUN: Final[Run] = (0, 0, 0, 0, 0, 0, (0, 0, 0))
+"""For a `DeadLetter` that only says why and when a message died."""
 
 
 class DeathReason(IntEnum):
@@ -47,12 +49,18 @@ class DeadLetter(NamedTuple):
     Args:
         ts: when they died. For a reason in `UNDELAYED_REASONS`, when they are due.
         target: uid of the queue that they are moved to. 0: they go by the dead letter exchange.
+            Letters that are moved while they wait keep the reason and the time of their death.
     """
 
     reason: DeathReason
     ts: int
     run: Run
     target: int = 0
+
+    @property
+    def has_died(self) -> bool:
+        """False: they were live messages when they were sent to their `target`."""
+        return self.reason < DeathReason.MOVED
 
     @property
     def due_ms(self) -> int:
@@ -62,6 +70,8 @@ class DeadLetter(NamedTuple):
 
 NumberedDeadLetter = tuple[int, DeadLetter]
 """A run of dead letters, and the number of its first message."""
+LinePart = list[NumberedDeadLetter] | tuple[int, bytes]
+"""Some runs of a line: unpacked, or as a block with the number of its first message."""
 
 
 class LetterLine:
@@ -91,6 +101,13 @@ class LetterLine:
         in_blocks = chain.from_iterable(starmap(self._unpack, islice(self.blocks, passed, None)))
         runs = chain(reversed(self._front), in_blocks, self._tail)
         return (each for each in runs if each[0] + each[1].run[COUNT] > number)
+
+    def parts(self) -> list[LinePart]:
+        """Its letters in their order, for work in steps. Later changes of the line leave the result alone."""
+        return [part for part in (self._front[::-1], *self.blocks, self._tail[:]) if part]
+
+    def letters_in(self, part: LinePart) -> list[NumberedDeadLetter]:
+        return part if isinstance(part, list) else self._unpack(*part)
 
     def unpacked_runs(self) -> list[Run]:
         """Return the runs that are not packed."""
@@ -171,7 +188,16 @@ class LetterLine:
 
 
 def unpack_letters(block: bytes) -> list[DeadLetter]:
-    reasons, times, targets = [
-        columns.column(block, field) for field in range(packed.RUN_COLUMN_COUNT, COLUMN_COUNT)
-    ]
+    reasons, times, targets = _letter_columns(block)
     return list(map(DeadLetter, map(DeathReason, reasons), times, packed.unpack(block), targets))
+
+
+def letters_of_entries(block: bytes, first: int, last: int) -> list[DeadLetter]:
+    """Unpack only the letters of the log entries from `first` to `last`."""
+    reasons, times, targets = _letter_columns(block)
+    runs = packed.runs_of_entries(block, first, last)
+    return [DeadLetter(DeathReason(reasons[at]), times[at], run, targets[at]) for at, run in runs.items()]
+
+
+def _letter_columns(block: bytes) -> list[list[int]]:
+    return [columns.column(block, field) for field in range(packed.RUN_COLUMN_COUNT, COLUMN_COUNT)]

@@ -191,6 +191,10 @@ class WaitingLetters:
     def runs_from_number(self, number: int, keys: Iterable[LineKey]) -> Iterator[NumberedDeadLetter]:
         return heapq.merge(*[self.lines[key].runs_from_number(number) for key in keys], key=itemgetter(0))
 
+    def keys_of_unmoved(self) -> list[LineKey]:
+        """The lines whose letters go by the dead letter exchange. A purge drops these, and selections cover them."""
+        return sorted([key for key in self.lines if key.kind is not LineKind.MOVED])
+
     def arrived_through(self, key: LineKey) -> int:
         """The number up to which all targets of a line have its letters."""
         return min(map(self._taken_through, key.targets))
@@ -256,6 +260,14 @@ class WaitingLetters:
         excess_bytes = self.size_bytes - WAITING_BYTES_MAX
         by_bytes = 0 if excess_bytes <= 0 else -(-excess_bytes // size) if size else 1
         return max(self.message_count - WAITING_MAX, by_bytes)
+
+    def replace(self, key: LineKey, rest: WaitingLine) -> None:
+        """Leave only these letters of a line, which may be none."""
+        before, self.lines[key] = self.lines[key], rest
+        self.message_count -= before.message_count - rest.message_count
+        self.size_bytes -= before.size_bytes - rest.size_bytes
+        if not rest.run_count:
+            self.remove(key)
 
     def remove(self, key: LineKey) -> WaitingLine:
         line = self.lines.pop(key)

@@ -11,9 +11,10 @@ from pydantic import Field
 from cluster.roster import node_name_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.browse import MessageState
+from node.broker.queues.browse import LETTER_STATES, MessageState
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
-from node.errors import ResourceLocked
+from node.broker.version import Capability
+from node.errors import PreconditionFailed, ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Size, is_number, takes
 from node.management.api.request import ApiRequest
@@ -37,7 +38,8 @@ from node.management.api.resources.messages.search import (
     provenance_in,
     records_by_command,
 )
-from node.management.interfaces import Command
+from node.management.interfaces import Command, UnansweredError
+from node.management.stats.queue_reader import read_queues
 from node.message.field_types import shown
 from node.message.properties import BasicProperties
 from node.system.cooperative import yield_if_due
@@ -68,7 +70,7 @@ class OpenSearch(NamedTuple):
 
 
 class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
-    """The messages of a queue or a stream."""
+    """The messages of a queue or a stream, and the dead letters that wait in a queue."""
 
     message_bytes = PAGE_BYTES_MAX
 
@@ -209,6 +211,8 @@ async def search_in(
     at `page_bytes_max`. For `ordered_states` see `Filters`.
     """
     filters = filters_in(record, params, states)
+    if MessageState.WAITING in filters.states and not await _can_select_letters(request, record, params):
+        filters = filters_in(record, params, tuple([each for each in states if each not in LETTER_STATES]))
     is_retained = MessageState.RETAINED in filters.states
     position, _, until = (params.cursor or "").partition(CURSOR_BOUND_SEPARATOR)
     cursor, made_in, provenance = _read_cursor(position) if params.cursor else (None, 0, NO_PROVENANCE)
@@ -247,7 +251,7 @@ def filters_in(
 ) -> Filters:
     """What a request searches for in this queue or stream, restricted to `states`. Raises 400."""
     if record.settings.is_stream and params.state != "delayed":
-        if params.state in ("unacked", "held"):
+        if params.state in ("unacked", "held", "waiting"):
             raise errors.bad_request(
                 f"queue '{record.name}' is a stream: its messages are retained or delayed"
             )
@@ -256,7 +260,33 @@ def filters_in(
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    return filters
+    return replace(filters, queue_name=record.name) if MessageState.WAITING in filters.states else filters
+
+
+async def _can_select_letters(request: ApiRequest, record: QueueRecord, params: SearchParams) -> bool:
+    """Whether all nodes can select waiting dead letters. If not, it raises rather than leave some out.
+
+    Raises:
+        PreconditionFailed: they cannot, and the request would cover such letters.
+    """
+    if request.view.has_version(record.group, Capability.SELECTED_LETTERS):
+        return True
+    if params.state is None:
+        if "ids" in params.model_fields_set:  # no browse has shown the id of one
+            return False
+        stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
+        if stats is None:
+            raise UnansweredError(f"no replica of queue {record.name!r} responds")
+        if not stats.waiting_letters:
+            return False
+    try:
+        await request.require(Capability.SELECTED_LETTERS)
+    except PreconditionFailed as error:
+        raise PreconditionFailed(
+            f"the waiting dead letters of queue {record.name!r} cannot be selected yet, and {error}."
+            " To leave them out, select the state ready, unacked or delayed"
+        ) from None
+    return True
 
 
 async def _bound_of(

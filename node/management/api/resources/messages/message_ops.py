@@ -10,8 +10,9 @@ from typing import Any
 
 from node.broker.effects import MessagesSent, Rejection
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.browse import MessageState
+from node.broker.queues.browse import LETTER_STATES, MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
+from node.broker.queues.commands.admin import WAITING_LETTERS
 from node.broker.queues.death_headers import route_before_death
 from node.broker.queues.move_room import has_length_limit
 from node.management.api import errors
@@ -22,7 +23,7 @@ from node.management.api.resources.messages.arrivals import FILLED, Arrivals, sp
 from node.management.api.resources.messages.browse import authorized_queue, change_messages
 from node.management.api.resources.messages.search import FoundMessage
 from node.management.api.resources.messages.selection import (
-    WAITING,
+    QUEUED,
     Order,
     SelectedPage,
     Selection,
@@ -44,16 +45,19 @@ class RescheduleBody(Selection):
 
 
 class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
-    """Ready and delayed messages, selected by `ids`, by search criteria or by `all`."""
+    """Ready and delayed messages and waiting dead letters, selected by `ids`, by search criteria or by `all`."""
 
     @takes(Selection)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Delete them. Repeat the request `from` its `next`. `unacked` counts those that stay with a consumer."""
+        """Delete them. Repeat the request `from` its `next`. `unacked` counts those that stay with a consumer.
+
+        `leaving` counts the dead letters that stay because they are being forwarded.
+        """
         return await _delete(request, is_dry_run=False)
 
 
 class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
-    """Ready and delayed messages, selected by `ids`, by search criteria or by `all`."""
+    """Ready and delayed messages and waiting dead letters, selected by `ids`, by search criteria or by `all`."""
 
     @takes(MoveBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
@@ -72,7 +76,7 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back.
 
-        The other numbers are as for a move.
+        A waiting one returns to this queue. The other numbers are as for a move.
         """
         return await _redrive(request, is_dry_run=False)
 
@@ -151,7 +155,7 @@ async def _move(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     if loads.get(target.uid) == FILLED:  # the rest is only counted, so a low limit would only cost requests
         body = body.model_copy(update={"limit": Selection.model_fields["limit"].default})
     order = _dry_run_order(target) if is_dry_run else "complete"
-    page = await select(request, body, record, changeable=WAITING, order=order)
+    page = await select(request, body, record, order=order)
     arrivals = Arrivals(request, record, page, loads)
     if is_dry_run:
         await arrivals.count(target, page.matches)
@@ -166,12 +170,10 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
     record = await authorized_queue(request)
     body, loads = split_loads(request.body(Selection))
     order: Order = "queue" if is_dry_run else "complete"  # any of the targets may have a length limit
-    page = await select(request, body, record, changeable=WAITING, order=order)
+    page = await select(request, body, record, order=order)
     by_origin: dict[str, list[FoundMessage]] = {}
     for each in page.matches:
-        # A publisher's own x-death would send its message to any queue, with the rights of the caller.
-        origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
-        by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
+        by_origin.setdefault(_origin_of(each, record), []).append(each)
         await yield_if_due()
     targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
     for name, dead_letters in by_origin.items():
@@ -197,6 +199,15 @@ async def _redrive(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any]:
             page.repeat()  # the caller learns what is done, and that there is more
             break
     return {"redriven": arrivals.stored, "left": 0, **arrivals.fields()}
+
+
+def _origin_of(found: FoundMessage, record: QueueRecord) -> str:
+    """The name of the queue that has dead-lettered a message. Empty: there is none."""
+    if found.run.state == MessageState.WAITING:
+        return record.name
+    # A publisher's own x-death would send its message to any queue, with the rights of the caller.
+    origin = route_before_death(found.record.properties, record.name) if found.is_dead_letter else None
+    return "" if origin is None else origin[0]
 
 
 def _dry_run_order(target: QueueRecord) -> Order:
@@ -228,7 +239,8 @@ async def _reschedule(request: ApiRequest, *, is_dry_run: bool) -> dict[str, Any
         request,
         body,
         record,
-        states=(MessageState.HELD, *WAITING) if takes_ready else (MessageState.DELAYED,),
+        states=(MessageState.HELD, *QUEUED, *LETTER_STATES) if takes_ready else (MessageState.DELAYED,),
+        changeable=QUEUED,
         order="log" if takes_ready else _dry_run_order(record) if is_dry_run else "complete",
         delay_ms=delay_ms,
         due_ms=body.deliver_at_ms,
@@ -273,7 +285,7 @@ async def _submit(
     assert isinstance(reply, int | MessagesSent)
     done = _count_in(reply)
     if done < len(matches):
-        staying = (MessageState.HELD,) if action == MessageAction.DELAY else (MessageState.HELD, *WAITING)
+        staying = (MessageState.HELD,) if action == MessageAction.DELAY else (MessageState.HELD, *QUEUED)
         try:
             await count_escaped(request, record, page, matches, staying)
         except UnansweredError:  # the command is applied, so the request has not failed
@@ -290,6 +302,8 @@ def _ranges(matches: list[FoundMessage]) -> list[MessageRange]:
     ranges: list[MessageRange] = []
     for each in matches:
         due = each.cursor.position[0] if each.run.state == MessageState.DELAYED else 0
+        if each.run.state == MessageState.WAITING:
+            due = WAITING_LETTERS
         index, command_offset, record = each.cursor.position[3:]
         last = ranges[-1] if ranges else None
         if last is not None and last == (index, command_offset, record - last.messages, last.messages, due):

@@ -14,6 +14,9 @@ from node.broker.queues import commands
 from node.broker.queues.browse import BrowsedRun
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
+from node.broker.queues.death_headers import as_unrouted_letter
+from node.broker.queues.state.dead_letter_outbox import NO_RUN, DeadLetter, DeathReason
+from node.message.properties import encode_header
 from node.message.records import Record, read_record
 from node.system.cooperative import yield_if_due
 
@@ -124,6 +127,16 @@ def content_of(entry: Entry, run: BrowsedRun, generation: int, skipped: int = 0)
             ts = arrival_ms(found.data, found.command_offset, entry.ts)
             return RunContent(provenance.after(record - first), ts, messages)
     return RunContent(Provenance(generation, *run.position[3:]), entry.ts, messages)
+
+
+def as_dead_letters(
+    messages: Iterable[tuple[int, Record, bool]], run: BrowsedRun, queue_name: str
+) -> Iterator[tuple[int, Record, bool]]:
+    """Give the messages of a run of dead letters the properties with which a move would bring them to a queue."""
+    death = DeadLetter(DeathReason(run.death_reason), run.since_ms, NO_RUN)
+    for number, message, is_dead_letter in messages:
+        properties = as_unrouted_letter(message, death, queue=queue_name, is_dead_letter=is_dead_letter)
+        yield number, message._replace(header=encode_header(len(message.body), properties)), True
 
 
 def read_run_messages(

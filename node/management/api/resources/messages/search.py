@@ -23,6 +23,7 @@ from pydantic import BeforeValidator, Field, PlainValidator, WithJsonSchema
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry
 from node.broker.queues.browse import (
+    LETTER_STATES,
     START_POSITION,
     BrowsedRun,
     MessageState,
@@ -46,7 +47,13 @@ from node.management.api.parsing.models import (
     is_number,
 )
 from node.management.api.resources.messages.demand import Demand
-from node.management.api.resources.messages.run_reader import Batches, RunContent, content_of, is_lost
+from node.management.api.resources.messages.run_reader import (
+    Batches,
+    RunContent,
+    as_dead_letters,
+    content_of,
+    is_lost,
+)
 from node.message.field_types import Decimal, shown
 from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
@@ -67,9 +74,13 @@ STATES = {
     "ready": (MessageState.READY,),
     "delayed": (MessageState.DELAYED,),
     "retained": (MessageState.RETAINED,),
-    "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
+    "waiting": LETTER_STATES,
+    "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED, *LETTER_STATES),
 }
-"""By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
+"""By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked.
+
+Dead letters on their way count as waiting: they often wait again a moment later, and a purge would then drop them.
+"""
 BY_PLACE_SUFFIX = "p"
 UINT64_LIMIT = 1 << 64
 NUMBER_DIGITS_MAX = len(str(UINT64_LIMIT))
@@ -101,9 +112,13 @@ class SearchParams(Model):
     """A search, as a query string or a body gives it."""
 
     state: Annotated[
-        Literal["unacked", "ready", "delayed", "held", "retained"] | None,
+        Literal["unacked", "ready", "delayed", "waiting", "held", "retained"] | None,
         BeforeValidator(lambda state: None if state == "" else state),
-    ] = Field(None, description="`held` is a deprecated alias of `unacked`. All in a stream are `retained`.")
+    ] = Field(
+        None,
+        description="`waiting` selects the queue's own dead letters that have not gone yet."
+        " `held` is a deprecated alias of `unacked`. All in a stream are `retained`.",
+    )
     routing_key: str | None = None
     exchange: str | None = None
     header: HeaderFilters = Field([], description="`name`, or `name=value`. Of several, all must match.")
@@ -153,7 +168,7 @@ class Cursor(NamedTuple):
             len(numbers) != len(parts)
             or len(parts) not in (8, 11)
             or max(numbers) >= UINT64_LIMIT
-            or numbers[0] > MessageState.RETAINED
+            or numbers[0] not in MessageState
         ):
             raise errors.bad_request("from must be the next of an earlier response")
         state, number, *position = numbers
@@ -185,6 +200,7 @@ class Filters:
         now_ms: ages count up to this time. 0: up to the present.
         ordered_states: if it is set, the search is complete, and only these are first walked in the queue's order.
         except_due_ms: not the messages that are delayed until this time.
+        queue_name: for the x-death of its waiting dead letters, which are matched and found with that header.
     """
 
     states: tuple[MessageState, ...]
@@ -207,6 +223,7 @@ class Filters:
     now_ms: int = 0
     ordered_states: tuple[MessageState, ...] | None = None
     except_due_ms: int = 0
+    queue_name: str = ""
 
     @classmethod
     def of(cls, params: SearchParams) -> Filters:
@@ -339,7 +356,7 @@ class FoundMessage(NamedTuple):
         cursor: points at this message.
         run: the run that contains it.
         ts: enqueue time, in ms since the epoch.
-        is_dead_letter: it came as a dead letter, so its x-death is not a client's.
+        is_dead_letter: it came as a dead letter or waits as one, so its x-death is not a client's.
         size_bytes: of the whole body. `record` may have only its beginning.
         moved_provenance: None if its queue has never moved.
     """
@@ -544,6 +561,8 @@ class Search:
             yield None
             return
         (provenance, ts, kept), record = content, run.position[5]
+        if run.death_reason:
+            kept = as_dead_letters(kept, run, self.filters.queue_name)
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
                 return

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal
 from pydantic import BeforeValidator
 
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.browse import MessageState
+from node.broker.queues.browse import LETTER_STATES, MessageState
 from node.management.api import errors
 from node.management.api.parsing.models import Count, ExactModel, Flag
 from node.management.api.request import ApiRequest
@@ -28,7 +28,13 @@ CRITERIA = frozenset(SearchParams.model_fields) - {"state", "cursor", "until"}
 """A request needs one of these, or `all`."""
 MAY_BE_EMPTY = frozenset({"routing_key", "exchange", "ids", "cursor"})
 """The empty key and the default exchange exist, and no ids select nothing. Any other empty value would select more."""
-WAITING = (MessageState.READY, MessageState.DELAYED)
+QUEUED = (MessageState.READY, MessageState.DELAYED)
+_LEFT_FIELD_BY_STATE = {
+    MessageState.HELD: "unacked",
+    MessageState.WAITING: "waiting",
+    MessageState.LEAVING: "leaving",
+}
+"""The field that counts the selected messages which stay because of their state."""
 Order = Literal["queue", "log", "complete"]
 
 
@@ -62,11 +68,13 @@ class SelectedPage:
         rest: the fields of the response that say how to go on, and what is left.
         final: the places of those that no later page will have.
         began_ms: when the first page was selected.
+        states: those that the selection covers.
     """
 
     generation: int
     bound: Bound
     began_ms: int
+    states: tuple[MessageState, ...]
     matches: list[FoundMessage] = field(default_factory=list)
     rest: dict[str, Any] = field(default_factory=dict)
     final: set[MessagePlace] = field(default_factory=set)
@@ -94,8 +102,8 @@ async def select(
     body: Selection,
     record: QueueRecord,
     *,
-    states: tuple[MessageState, ...] = (MessageState.HELD, *WAITING),
-    changeable: tuple[MessageState, ...] = WAITING,
+    states: tuple[MessageState, ...] = (MessageState.HELD, *QUEUED, *LETTER_STATES),
+    changeable: tuple[MessageState, ...] = (*QUEUED, MessageState.WAITING),
     order: Order = "complete",
     delay_ms: int | None = None,
     due_ms: int = 0,
@@ -121,12 +129,15 @@ async def select(
         search.filters = replace(
             search.filters, except_due_ms=due_ms if delay_ms is None else began_ms + delay_ms
         )
-    page, places = SelectedPage(search.generation, bound, began_ms), set[MessagePlace]()
+    page, places = (
+        SelectedPage(search.generation, bound, began_ms, search.filters.states),
+        set[MessagePlace](),
+    )
     async with aclosing(search.results()) as messages:
         async for each in messages:
             place, state, is_final = each.cursor.position[3:], each.cursor.state, search.is_final(each.cursor)
             if place not in places and state not in changeable:
-                page.add_left("delayed" if state == MessageState.DELAYED else "unacked", int(is_final))
+                page.add_left(_LEFT_FIELD_BY_STATE[state], int(is_final))
                 continue
             if place not in places:
                 if len(places) == limit:
@@ -147,14 +158,16 @@ async def count_escaped(
     messages: list[FoundMessage],
     states: tuple[MessageState, ...],
 ) -> None:
-    """Report those of some messages that a consumer took before their command was applied, if they still exist."""
+    """Report those of some messages that escaped their command, and still exist: a consumer took them, or they died."""
     ids = [each.browse_id() for each in messages if each.cursor.position[3:] in page.final]
     if not ids:
         return
     params = SearchParams.parse({"ids": ids})
+    states += tuple([each for each in LETTER_STATES if each in page.states])
     search, _ = await search_in(
         request, record, params, states, ordered_states=(), count=len(ids), body_bytes_max=0
     )
     search.left = search.left_bytes = sys.maxsize
     async with aclosing(search.results()) as found:
-        page.add_left("unacked", len([None async for _ in found]))
+        async for each in found:
+            page.add_left("leaving" if each.run.death_reason else "unacked", 1)

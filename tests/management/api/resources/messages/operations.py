@@ -1,5 +1,7 @@
 """Two queues, and the requests that fill them, show them and change their messages."""
 
+from collections import Counter
+from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -54,3 +56,20 @@ def operate(
     answer = api("POST", f"queues/%2F/{queue}/messages/{action}", body, user=user)
     api.alone.wait(3)
     return answer.json if answer.status == 200 else answer.status
+
+
+def in_pages(
+    api: ApiDriver,
+    action: str,
+    body: dict[str, Any],
+    between: Callable[[], object] = int,
+    queue: str = "jobs",
+) -> Counter[str]:
+    totals, body = Counter[str](), {"all": True, "limit": 3, **body}
+    while True:
+        answer = operate(api, action, body, queue)
+        body["from"] = answer.pop("next")
+        totals.update(answer)
+        if body["from"] is None:
+            return +totals
+        between()

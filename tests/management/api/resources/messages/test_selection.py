@@ -1,7 +1,5 @@
 """A selection covers the messages that were there when it began, each once, across all its pages."""
 
-from collections import Counter
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -17,6 +15,7 @@ from tests.management.api.resources.messages.operations import (
     MESSAGES,
     api,
     browse,
+    in_pages,
     operate,
     publish,
     reject,
@@ -29,23 +28,6 @@ __all__ = ["api"]
 
 HOUR_MS = 3_600_000
 NAMES = [f"m{number}" for number in range(12)]
-
-
-def in_pages(
-    api: ApiDriver,
-    action: str,
-    body: dict[str, Any],
-    between: Callable[[], object] = int,
-    queue: str = "jobs",
-) -> Counter[str]:
-    totals, body = Counter[str](), {"all": True, "limit": 3, **body}
-    while True:
-        answer = operate(api, action, body, queue)
-        body["from"] = answer.pop("next")
-        totals.update(answer)
-        if body["from"] is None:
-            return +totals
-        between()
 
 
 def publish_in_reverse(api: ApiDriver, after_ms: int) -> None:
