@@ -554,6 +554,8 @@ class Node:
         """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
         self._start_trace_export()
         self._start_room_keeper()
+        self._siblings.presence.enter()
+        self._core.lease.honour_old_promises(self._clock.now_ms())
         await self._start_network()
         self._alarms.start(self._driver)
         self._driver.start()
@@ -607,6 +609,7 @@ class Node:
             self._core,
             self._status,
             self._ports,
+            self._clock.now_ms,
             self._fail,
         )
         self._spawn(participant.run())
@@ -704,6 +707,7 @@ class Node:
         self._resources.tls.close()
         self._driver.stop()
         await self._network.close()
+        self._siblings.presence.leave()
         await self._roster_follower.close()
         await self._http_server.close()
         await self._metrics_server.close()
@@ -766,6 +770,7 @@ class Node:
 
     def _on_roster(self, roster: Roster) -> None:
         node = self._core.node_id
+        self._siblings.presence.note_other_nodes(exist=not roster.is_one_node)
         if self._siblings.is_first:
             self._process_reconciler.follow()
             if not roster.is_one_node:

@@ -4,7 +4,8 @@ A node that is alive but partitioned must disconnect its clients, or they wait f
 serve them. It is cut off in three ways: it has no contact with a majority of the metadata's voters, it lacks its
 lease on the metadata, or it lacks the leader of one group, which a peer has. Shards that have no leader anywhere cut
 nobody off: no other node would do better, and the other shards still work. A node that is stalled (stall_detector.py)
-disconnects its clients, too. One that is merely as busy as the others keeps them (overload.py).
+disconnects its clients, too. One that is merely as busy as the others keeps them (overload.py). So does one
+that knows the metadata's only voter not to run: no other node can serve without that one either.
 """
 
 from collections.abc import Mapping
@@ -83,7 +84,7 @@ class Availability:
         if Health.STALLED in detector.health:
             self._unleased_since_ms, self._last_minority_ms = {}, now_ms
             return Readiness.STALLED
-        if self._is_held_up_by_load(now_ms):
+        if detector.is_excused or self._is_held_up_by_load(now_ms):
             self.resume(now_ms)
         if not self.has_majority:
             self._unleased_since_ms, self._last_minority_ms = {}, now_ms

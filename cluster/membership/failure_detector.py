@@ -42,6 +42,8 @@ class FailureDetector:
     Attributes:
         contacts: the peers that this node is in contact with, ascending.
         broken: since when two nodes that are both alive have no contact, by the pair of them, ascending.
+        excused_until_ms: until then, this node needs no contact with the metadata's only voter, which did not run.
+        is_excused: whether that held at the last `update`.
         health, write_ms, pause_ms: of this node, for its reports.
     """
 
@@ -52,6 +54,7 @@ class FailureDetector:
         self.report_period_ms = min(grace_ms // REPORTS_PER_GRACE, REPORT_MS_MAX)
         self.contacts: tuple[int, ...] = ()
         self.broken: dict[tuple[int, int], int] = {}
+        self.excused_until_ms, self.is_excused = 0, False
         self.health = Health(0)
         self.write_ms = self.pause_ms = 0
         # The newest one of each contact; those of other peers are out of date.
@@ -87,6 +90,7 @@ class FailureDetector:
                 if peer.up and now_ms - peer.contact_ms <= self.grace_ms // CONTACT_TIMEOUT_DIVISOR
             ]
         )
+        self.is_excused = now_ms < self.excused_until_ms
         self._reports = {n: report for n in self.contacts if (report := self.peers[n].report) is not None}
         self._late_peers = [
             node

@@ -33,7 +33,9 @@ class Leases:
     def update(self) -> None:
         """Let leases lapse, and request those that can be renewed."""
         has_majority = self._detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)
-        may_lease = has_majority and Health.STALLED not in self._detector.health
+        may_lease = (
+            has_majority or self._detector.is_excused
+        ) and Health.STALLED not in self._detector.health
         for gid, group in self._groups.items():
             if isinstance(group, Group) and group.throttle.is_backing_off:
                 self.lapsed.setdefault(gid, 0)  # it falls behind, and its clients had better go elsewhere

@@ -7,6 +7,8 @@ clock that the report echoes. So no two clocks are compared, and an idle node se
 
 Whoever has changed the metadata answers only when no lease is left that allows the older state (invalidations.py).
 
+While the only voter is certain not to run, nothing can change. That counts as its promise to an unbroken lease.
+
 Invariant: while `is_valid`, this replica has every change that any node has answered, and is at the floor of the
 versions or above it (cluster/replication/version.py).
 """
@@ -74,8 +76,8 @@ class MetadataLease:
         self.unstamped: list[int] = []
         self._echoed_ms: dict[int, int] = {}  # by peer: the echo in the newest promise to it
         self._granted_until_ms: dict[int, int] = {}
-        # For promises of others than this process.
-        self._old_promises_end_ms = clock.now_ms + promise_duration_ms(self._lease_ms)
+        self._old_promises_end_ms = 0
+        self.honour_old_promises(clock.now_ms)
 
     @property
     def index(self) -> int:
@@ -108,6 +110,17 @@ class MetadataLease:
         if not self.is_valid:  # a valid lease is extended when it would end
             self.update()
 
+    def extend_without(self, voter: int, *, before_ms: int, after_ms: int) -> int:
+        """No process of the only voter ran at some time between these two. Returns until when that holds as a promise.
+
+        The next process of the voter honours it. But once a promise has run out, the last one may have answered a
+        change without this node. Then the result is 0.
+        """
+        if after_ms >= self._received_promise_ms.get(voter, 0) + self._lease_ms:
+            return 0
+        self._received_promise_ms[voter] = before_ms
+        return before_ms + self._lease_ms
+
     def check(self, now_ms: int) -> None:
         """Let the lease lapse if its time is over. The process may have stood still since it last read its clock."""
         self._checked_ms = now_ms
@@ -126,7 +139,7 @@ class MetadataLease:
         self._follow_barriers()
         if self._group.raft.configuration != self._configuration:
             # Voters that have left may have made promises, and the new majorities need not include them.
-            self._old_promises_end_ms = now_ms + promise_duration_ms(self._lease_ms)
+            self.honour_old_promises(now_ms)
             self._configuration, self.ends_ms = self._group.configuration, 0
         if self._deferred_promises:
             for node in [node for node, report in self._deferred_promises.items() if report.index <= applied]:
@@ -178,6 +191,12 @@ class MetadataLease:
             self._detector.make_report_due(node)
 
     # -- promising -------------------------------------------------------------------------------------
+
+    def honour_old_promises(self, now_ms: int) -> None:
+        """Until now, peers may have got promises that this process has not made."""
+        self._old_promises_end_ms = max(
+            self._old_promises_end_ms, now_ms + promise_duration_ms(self._lease_ms)
+        )
 
     def with_promise(self, node: int, report: HealthReport) -> HealthReport:
         """Complete a report that goes to a peer in this turn."""

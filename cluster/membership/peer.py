@@ -15,6 +15,7 @@ class Peer:
     up: bool = False  # the link from this node to it is up
     # Its address has refused a connection, so the process with the epoch `boot` has ended.
     ended: bool = False
+    is_dead: bool = False  # unlike `ended`, which a firewall can cause too, this is certain
     heard_ms: int = 0
     alive_ms: int = 0  # when this node or one of its contacts last was in contact with it
     is_active: bool = True  # it is neither joining nor leaving

@@ -85,15 +85,16 @@ class SessionExpiry:
     def give_up_proxies(self, now_ms: int, turn: Turn) -> None:
         """Give up the commands for transient groups that are out of reach: nobody will answer them.
 
-        Only the metadata says whether their queues have ended: this node may be the one that is cut off. If it is not,
-        and no contact reaches the owner, that word is on its way. Then the commands wait for it, and no publisher is
-        refused because of a subscriber that is about to end.
+        Unless their owner is certain to be dead, only the metadata says whether their queues have ended: this node may
+        be the one that is cut off. If it is not, and no contact reaches the owner, that word is on its way. Then the
+        commands wait for it, and no publisher is refused because of a subscriber that is about to end.
         """
         detector, metadata = self._detector, self._groups[METADATA_GROUP]
         for proxy in self._proxies.values():
             if not proxy.pipeline.pending or proxy.owner in detector.contacts:
                 continue
-            if metadata.origins.get(proxy.owner)[1] == ENDED_EPOCH_SEQ:
+            is_dead = proxy.owner in self._peers and self._peers[proxy.owner].is_dead
+            if is_dead or metadata.origins.get(proxy.owner)[1] == ENDED_EPOCH_SEQ:
                 turn.lost.append(proxy.id)
             elif not proxy.next_hop and detector.has_majority(metadata.configuration.voters):
                 proxy.progress_ms = now_ms

@@ -94,6 +94,17 @@ class HealthMonitor:
         self.metadata_lease.stop()
         self.update()
 
+    def note_absent(self, node: int, *, before_ms: int, after_ms: int) -> None:
+        """It is certain that no process of a peer ran at some time between these two readings of the clock.
+
+        If that peer is the metadata's only voter, this node goes on serving without it, as long as such calls go on.
+        """
+        self.detector.peers[node].is_dead = True
+        configuration = self._replicas.groups[METADATA_GROUP].configuration
+        if configuration.voters == (node,) and not configuration.outgoing:
+            until_ms = self.metadata_lease.extend_without(node, before_ms=before_ms, after_ms=after_ms)
+            self.detector.excused_until_ms = until_ms
+
     def forget_stall(self) -> None:
         self.has_stalled = False
 

@@ -579,7 +579,7 @@ class Host:
 
     def _peer_restarted(self, node: int, boot: int) -> None:
         peer = self.peers[node]
-        peer.boot, peer.ended, peer.version = boot, False, 0
+        peer.boot, peer.ended, peer.is_dead, peer.version = boot, False, False, 0
         peer.report, peer.clock_ms, peer.report_clocks_ms = None, 0, {}
         self.quiescence.drop_peer(node)
         self.transients.note_owner_boot(self.transients.proxies[transient_group_of(node)], boot)

@@ -7,6 +7,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -14,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from cluster.timeouts import SESSION_GRACE_MS
 from integration.harness import (
     END_S_MAX,
     HOST,
@@ -27,7 +29,7 @@ from integration.harness import (
 )
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
-from integration.scaling.all_ports import children
+from integration.scaling.all_ports import children, pids_by_name
 from integration.scaling.load import Load
 
 STEP = 5
@@ -132,6 +134,35 @@ def test_a_process_that_dies_is_started_again(single: Cluster) -> None:
         single.wait_ready()
     assert node.log().count("has ended by signal 9, and is started again") == 2
     assert_filled(node)
+
+
+@not_relayed("it needs a cluster of one node")
+def test_the_second_process_serves_while_the_first_one_is_slow_to_start_again(single: Cluster) -> None:
+    (node,) = single.nodes
+    with ExitStack() as stack:
+        processes: list[str | None] = []
+        while processes != ["n1+2"]:  # the kernel chooses
+            stack.close()
+            channel = stack.enter_context(connected(node))
+            processes = [each.get("process") for each in node.api("GET", "connections")]
+        queue = channel.queue_declare("", exclusive=True).method.queue
+        channel.confirm_delivery()
+
+        def use_queue() -> None:
+            channel.basic_publish("", queue, b"x")
+            assert channel.basic_get(queue, auto_ack=True)[2] == b"x"
+
+        use_queue()
+        before = children(node)
+        os.kill(pids_by_name(node)["n1"], signal.SIGKILL)
+        (successor,) = wait_for(lambda: set(children(node)) - set(before), READY_S_MAX)
+        os.kill(successor, signal.SIGSTOP)
+        end_s = time.monotonic() + 1.2 * SESSION_GRACE_MS / 1000
+        while time.monotonic() < end_s:
+            use_queue()
+        os.kill(successor, signal.SIGCONT)
+        single.wait_ready()
+        use_queue()
 
 
 def test_no_process_outlives_its_supervisor(single: Cluster) -> None:

@@ -57,7 +57,7 @@ def test_a_node_without_room_for_its_processes_is_refused(
 
 def test_a_further_process_founds_no_cluster_and_joins_only_that_of_the_first(tmp_path: Path) -> None:
     config = config_of(tmp_path, **CLUSTER, former_name="old")
-    blank = process_config(Orders(config, 3, 0, 0, 0, {}))
+    blank = process_config(Orders(config, 3, 0, 0, 0, {}, 0))
     assert (blank.name, blank.former_name, blank.data.name) == ("n1+3", "old+3", "warren.process-3")
     assert (blank.cluster.port, blank.advertise) == (7872, ("a", 7872))
     assert (blank.peers, blank.seeds) == ((), (("a", 7672),))
@@ -68,7 +68,9 @@ def test_a_further_process_founds_no_cluster_and_joins_only_that_of_the_first(tm
 
 def test_orders_carry_all_of_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(os, "memfd_create", raising=False)  # as in the Python of conda-forge
-    orders = Orders(config_of(tmp_path, **CLUSTER).with_guest_open_while_alone(), 2, 5, 6, 7, {1: 8, 2: 9})
+    orders = Orders(
+        config_of(tmp_path, **CLUSTER).with_guest_open_while_alone(), 2, 5, 6, 7, {1: 8, 2: 9}, 10
+    )
     file = orders.write()
     monkeypatch.setenv(ORDERS_FD_VARIABLE, str(file))
     assert read_start_orders() == read_start_orders() == orders

@@ -26,6 +26,7 @@ class Orders:
     process: counted from 1.
     channel, lock: the inherited descriptors of its socket, and of the lock on the node's directory.
     inbox, inboxes: those from which it takes the offers of clients, and into which it puts them, by process.
+    presence: that of the file which tells whether the first process runs; see presence.py.
     """
 
     config: Config
@@ -34,6 +35,7 @@ class Orders:
     lock: int
     inbox: int
     inboxes: dict[int, int]
+    presence: int
 
     def write(self) -> int:
         """Returns the descriptor of a file in memory, which only a process that inherits it can open."""

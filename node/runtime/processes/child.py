@@ -55,17 +55,17 @@ class Child:
     def name(self) -> str:
         return member_name(self.config.name, self.number)
 
-    def start(self, lock: int, inbox: int, inboxes: dict[int, int], now_s: float) -> None:
+    def start(self, lock: int, inbox: int, inboxes: dict[int, int], presence: int, now_s: float) -> None:
         """Run the command of this process again, with orders. Raises OSError."""
         self.channel, self._child_end_socket = make_channel()
         channel = self._child_end_socket.fileno()
-        orders = Orders(self.config, self.number, channel, lock, inbox, inboxes).write()
+        orders = Orders(self.config, self.number, channel, lock, inbox, inboxes, presence).write()
         try:
             self.process = subprocess.Popen(  # noqa: S603 - the very same command
                 [sys.executable, *sys.orig_argv[1:]],
                 stdin=subprocess.DEVNULL,
                 env=os.environ | {ORDERS_FD_VARIABLE: str(orders)},
-                pass_fds=(orders, channel, lock, inbox, *inboxes.values()),
+                pass_fds=(orders, channel, lock, presence, inbox, *inboxes.values()),
                 # Safe between fork and exec: it needs no lock that the only other thread, the log's, can hold.
                 preexec_fn=partial(die_with_parent, os.getpid(), signal.SIGKILL),  # noqa: PLW1509
             )

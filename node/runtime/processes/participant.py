@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from cluster.multiraft.host import Host
-from cluster.roster import State
+from cluster.roster import State, node_name_of
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
@@ -21,13 +21,17 @@ POLL_S = 0.1
 
 @dataclass(slots=True)
 class SupervisedProcess:
-    """Args: on_failure: is told if a port cannot be bound."""
+    """Args:
+    now_ms: reads the clock of the core.
+    on_failure: is told if a port cannot be bound.
+    """
 
     config: Config
     siblings: Siblings
     core: NodeCore
     status: CoreStatus
     ports: ClientPorts
+    now_ms: Callable[[], int]
     on_failure: Callable[[Exception], None]
     _is_listening: bool = False
     _is_stopping: bool = False
@@ -40,6 +44,7 @@ class SupervisedProcess:
         frontend = self.core.frontend
         try:
             while not self._is_stopping:
+                self._watch_first_process()
                 reason = self.status.own_unready_reason()
                 await self._set_listening(is_wanted=self._should_listen(is_ready=reason is None))
                 self.siblings.report(
@@ -54,6 +59,14 @@ class SupervisedProcess:
                 await asyncio.sleep(POLL_S)
         except StartupError as error:
             self.on_failure(error)
+
+    def _watch_first_process(self) -> None:
+        """Where it is the metadata's only voter, its crash would otherwise cost this process its lease and clients."""
+        before_ms = self.now_ms()
+        if self.siblings.presence.is_first_of_single_node_absent():
+            after_ms, roster = self.now_ms(), self.host.roster
+            if first := roster.named(node_name_of(self.config.name)):
+                self.host.health.note_absent(first.id, before_ms=before_ms, after_ms=after_ms)
 
     def stop(self) -> None:
         self._is_stopping = True

@@ -10,6 +10,7 @@ from node.config.settings import Config
 from node.runtime.address_book import advertised_address, route_hint_hosts
 from node.runtime.processes.channel import REASON_CHARACTERS_MAX, Orders, Report, Reports, receive, send
 from node.runtime.processes.directories import directory_of
+from node.runtime.processes.presence import Presence
 from node.runtime.processes.shares import sibling_config, with_process_limits
 from node.storage.data_directory import stored_cluster_id
 from node.storage.roster_file import read_roster
@@ -58,6 +59,7 @@ class Siblings:
         self._channel = _inherit(orders.channel) if orders is not None else None
         self.inbox = _inherit(orders.inbox) if orders is not None else None
         self._inboxes = {number: _inherit(each) for number, each in orders.inboxes.items()} if orders else {}
+        self.presence = Presence(orders.presence if orders else None, is_first=self.is_first)
 
     @property
     def is_first(self) -> bool:

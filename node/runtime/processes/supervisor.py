@@ -22,6 +22,7 @@ from node.net.sockets import check_distinct, listen
 from node.runtime.processes.channel import Report, Reports, make_channel, receive, send
 from node.runtime.processes.child import Child
 from node.runtime.processes.directories import directory_of, empty_trash, is_member, retire, stored_processes
+from node.runtime.processes.presence import create_presence_file
 from node.runtime.processes.shares import address_of, check_shares
 from node.runtime.protocols import all_listeners, configured_ports
 from node.storage.data_directory import StartupError, claim
@@ -101,6 +102,7 @@ class Supervisor:
         self._children = {number: Child(config, number) for number in numbers}
         # The ends for taking and for putting; see node/net/handover.py. They outlast a restart of their process.
         self._inboxes = {number: make_channel() for number in numbers}
+        self._presence_fd = create_presence_file()
         self._exit_code: int | None = None  # the exit code, once the node stops
         self.must_restart = False  # the node becomes a standby, for which all its processes must have ended
         self._now_s = 0.0  # does not count the times when the supervisor itself stood still
@@ -159,7 +161,7 @@ class Supervisor:
         inbox = self._inboxes[child.number][0].fileno()
         inboxes = {number: ends[1].fileno() for number, ends in self._inboxes.items()}
         try:
-            child.start(self._directory_lock_fd, inbox, inboxes, self._now_s)
+            child.start(self._directory_lock_fd, inbox, inboxes, self._presence_fd, self._now_s)
         except OSError as error:
             raise StartupError(f"cannot start process {child.name}: {describe(error)}") from error
 
