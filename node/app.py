@@ -100,6 +100,7 @@ from node.storage.bus_errors import BUS_ERRORS
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.roster_file import NO_SECRET_TEXT
+from node.storage.spill_file import DiskSpillFile
 from node.storage.writer import Writer
 from node.system import swap
 from node.system.allocators import tune_gc
@@ -191,6 +192,7 @@ class Node:
         self._memory_limit = memory_limit_of(config, siblings.process)
         self._out_of_memory = OomRecovery(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
+        self._spill_file = DiskSpillFile(resources.directory.path)
         self._other_site: OtherSite | None = None
         self.must_restart = False  # the next process deals with a removal, a successor, or a boot epoch
         self._later_boot = 0  # see `Turn.later_boot`
@@ -277,6 +279,7 @@ class Node:
             config,
             bootstrap.local,
             store,
+            self._spill_file,
             boot=environment.boot,
             marks=bootstrap.marks,
             loaded=bootstrap.loaded,
@@ -304,6 +307,7 @@ class Node:
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
+        self._spill_file.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
         self._view = NodeView(core, lambda: self._network.refusals())  # noqa: PLW0108 - it is built later
         self._build_resource_alarms()
         self._queries = Queries(core.node_id, core.names, self._query_peer)
@@ -717,6 +721,7 @@ class Node:
         if self._failure is None:
             await self._scrubber.stop()
             self._prefetcher.close()
+            self._spill_file.close()
             self._writer.close()
             self._resync_task.close()
             self._environment.raise_boot_epoch(self._later_boot)

@@ -14,6 +14,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.multiraft.host import Host, HostOptions
 from cluster.replication.group import Group, Handle
+from cluster.replication.spill import SpillFile
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of, process_of
@@ -77,12 +78,14 @@ class NodeCore:
         now_ms: int,
         services: Callable[[NodeCore], Iterable[Service]],
         disk: DiskGauges,
+        spill_file: SpillFile,
         moves_queues: bool = False,
     ) -> None:
         """Args:
         draw: a random integer within bounds.
         draw_bytes: so many random bytes.
         services: makes those of the client protocols.
+        spill_file: takes the backlogs of transient queues.
         moves_queues: the setting `move_queues`.
         """
         self.node_id = options.node
@@ -128,7 +131,7 @@ class NodeCore:
         self.observations = ObservationReader(
             self._observations, self.host.directory, store, self.frontend.context.tracer
         )
-        self._open_control(store, disk, moves_queues=moves_queues)
+        self._open_control(store, disk, spill_file, moves_queues=moves_queues)
         self._services = self.frontend.services = tuple(services(self))
         self.loops.start(self._services)
         self.take_output = self.frontend.take_output
@@ -137,7 +140,9 @@ class NodeCore:
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded_requests: dict[int, deque[tuple[int, list[int]]]] = {}
 
-    def _open_control(self, store: LogStore, disk: DiskGauges, *, moves_queues: bool) -> None:
+    def _open_control(
+        self, store: LogStore, disk: DiskGauges, spill_file: SpillFile, *, moves_queues: bool
+    ) -> None:
         host, frontend = self.host, self.frontend
         self.memory_reports = reports = MemoryReports(host, frontend)
         self.loops = ControlLoops(
@@ -146,6 +151,7 @@ class NodeCore:
             store,
             disk,
             reports,
+            spill_file=spill_file,
             shards=self.shards,
             queues=self.queues,
             moves_queues=moves_queues,
@@ -492,7 +498,7 @@ class NodeCore:
             outputs = self.revoke_stale(outputs, now_ms)
         if self._observations.losses or self._observations.steps:
             self._faults.guard(None, self.observations.read)
-        if host.transients.own.fresh:
+        if host.transients.own.fresh or host.transients.own.needs_eviction:
             host.transients.own.evict_dead_entries()
         host.close_turn()
         self._shared_runs.seen, self._shared_runs.has_company = set(), False

@@ -45,13 +45,16 @@ class GroupDirectory(dict[int, AnyGroup]):
     def entry(self, group: int, index: int) -> Entry:
         """Like `entry_nowait`, but it waits for the disk. An entry of a transient group has no time here."""
         if group == self._transient.id:
-            return self._transient.entries[index]._replace(ts=0)
+            return self.entry_nowait(group, index)._replace(ts=0)
         return self._repair.entry(group, index)
 
     def entry_nowait(self, group: int, index: int) -> Entry:
         """A live entry. Raises KeyError if it is gone, RepairPending while it is repaired or prefetched."""
         if group == self._transient.id:
-            return self._transient.entries[index]
+            try:
+                return self._transient.entries[index]
+            except KeyError:
+                return self._transient.read_spilled(index)
         try:
             return self._store.entry_nowait(group, index)
         except KeyError, DamagedRow:

@@ -1,4 +1,4 @@
-"""Transient groups, which have no log: queues that live in one node's memory and end with its process.
+"""Transient groups, which have no log: queues that live on one node and end with its process.
 
 The node that owns such a group applies commands itself. Other nodes send it their commands as they would to a
 leader. It answers with the number of the next batch that it expects. This also tells them what is done, and
@@ -12,6 +12,7 @@ from typing import Any
 from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, BATCH_HEADER, CommandPipeline, Origins, PendingBatch
+from cluster.replication.spill import INDEX_SPAN_MAX, SpilledEntries
 from cluster.replication.state_machine import ApplyContext, RemoteReply, StateMachine
 from cluster.replication.steps import CHECKPOINT_BUDGET_NS, STEP_EFFECTS_MAX, Steps, TurnBudget
 from cluster.timeouts import RESEND_MS
@@ -23,6 +24,8 @@ DIRTY_ENTRIES_MAX = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
 ENTRY_BYTES = 320
 """The memory of an entry beside its data, with its places in `entries` and in the machine's counts."""
+COUNTING_STEPS_MAX = 4
+"""A turn releases the entries of a purge or a deletion for so many steps of about a millisecond."""
 
 _BATCH = EntryKind.BATCH  # enum attribute access is slow
 _new_tuple = tuple.__new__  # makes a named tuple in a third of the time
@@ -39,8 +42,12 @@ class TransientGroup:
         submitted, applied: how many of this node's commands were submitted, and applied.
         time: of the group. Its queues go by this time.
         dirty: there is something to do in a turn.
-        entries: by index, all entries of this turn and all that have a live message.
-        on_growth: see `report_growth`.
+        entries: by index, all entries of this turn, and all that have a live message and are not `spilled`.
+        memory_bytes: of `entries`.
+        on_excess: it is called at the end of each turn in which they exceed `memory_bytes_max`.
+        spilled: the entries on the disk. None: this group has no disk.
+        awaits_disk: nothing is applied, because the disk has yet to take what exceeds the memory.
+        needs_eviction: `evict_dead_entries` has work even if nothing is `fresh`.
         is_full: the node has no memory for the batches of others. They are dropped, so their senders repeat them.
         is_mid_apply: the budget of a turn has ended within an entry (steps.py).
         received: the batches of other nodes that are not applied yet, each with its sender.
@@ -59,9 +66,10 @@ class TransientGroup:
         self.machine = machine
         self.dirty = False
         self.entries: dict[int, Entry] = {}
-        self._data_bytes = self._reported_data_bytes = 0  # of `entries`, and from which on growth is reported
-        self.on_growth: Callable[[], None] = lambda: None
-        self.is_full = False
+        self.memory_bytes = self.memory_bytes_max = 0
+        self.on_excess: Callable[[], None] = lambda: None
+        self.spilled: SpilledEntries | None = None
+        self.is_full = self.awaits_disk = self.needs_eviction = False
         self._origins = Origins()
         self._index = self._rows_discarded_index = 0
         self.fresh: list[int] = []  # entries that were applied in this turn
@@ -88,16 +96,35 @@ class TransientGroup:
 
     @property
     def is_busy(self) -> bool:
-        return self.dirty
+        return self.dirty or self.awaits_disk
 
-    @property
-    def memory_bytes(self) -> int:
-        """Of `entries`, which are the only place of their messages."""
-        return self._data_bytes + ENTRY_BYTES * len(self.entries)
+    def read_spilled(self, index: int) -> Entry:
+        """Read an entry that is not in `entries`; see `SpilledEntries.read`."""
+        if self.spilled is None:
+            raise KeyError(index)
+        return self.spilled.read(index)
 
-    def report_growth(self, more_bytes: int) -> None:
-        """Have `on_growth` called at the end of each turn in which the entries have so much more data than now."""
-        self._reported_data_bytes = self._data_bytes + more_bytes
+    def spill(self, bytes_max: int) -> None:
+        """Move the oldest entries to the disk: at least one, and as many as have taken so much memory."""
+        assert self.spilled is not None
+        assert not self.fresh
+        oldest, size_bytes = list[Entry](), 0
+        for entry in self.entries.values():
+            more_bytes = len(entry.data) + ENTRY_BYTES
+            if oldest and (
+                size_bytes + more_bytes > bytes_max or entry.index - oldest[0].index >= INDEX_SPAN_MAX
+            ):
+                break
+            oldest.append(entry)
+            size_bytes += more_bytes
+        self.spilled.add(oldest)
+        self.memory_bytes -= size_bytes
+        for entry in oldest:
+            del self.entries[entry.index]
+
+    def request_eviction(self) -> None:
+        """Have a turn, and `evict_dead_entries` at its end, even without a command."""
+        self.dirty = self.needs_eviction = True
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         size = 0
@@ -139,18 +166,16 @@ class TransientGroup:
         budget = self._budget
         if self._is_discarding_rows:
             self._discard_changed_rows()
-        if (
-            (self._batches or self.received)
-            and not self._is_discarding_rows
-            and self.id not in budget.waiting
-        ):
+        has_work = (self._batches or self.received) and not self.awaits_disk
+        if has_work and not self._is_discarding_rows and self.id not in budget.waiting:
             # It comes last in a turn, so it gets its share even if nothing is left.
             steps = self._paused_apply or self._apply_batches(ts)
             budget.run(self.id, steps, budget.share_ns)
             self._paused_apply = steps if self.is_mid_apply else None
         effects, self._effects = self._effects, []
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
-        self.dirty = bool(self._batches or self.received) or self._is_discarding_rows
+        has_work = (self._batches or self.received) and not self.awaits_disk
+        self.dirty = bool(has_work) or self._is_discarding_rows
         if self.dirty:
             budget.waiting.add(self.id)
         if not self._replies_due:
@@ -209,7 +234,7 @@ class TransientGroup:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
         self.entries[self._index] = _new_tuple(Entry, (self._index, 0, _BATCH, ts, data))
-        self._data_bytes += len(data)
+        self.memory_bytes += len(data) + ENTRY_BYTES
         self.fresh.append(self._index)
         return self.machine.apply_in_steps(ApplyContext(self._index, ts, node), data, offset)
 
@@ -217,16 +242,25 @@ class TransientGroup:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
         if self.is_mid_apply:
             return
-        while self.machine.is_counting:  # memory bounds these entries, and waits for their release
-            self.machine.count_more()
-        live = self.machine.live()
-        for index in (*self.fresh, *self.machine.take_dead()):
-            if index not in live and index in self.entries:
-                self._data_bytes -= len(self.entries[index].data)
-                del self.entries[index]
+        machine, entries, steps = self.machine, self.entries, 0
+        while machine.is_counting and steps < COUNTING_STEPS_MAX:
+            machine.count_more()
+            steps += 1
+        live = machine.live()
+        for index in (*self.fresh, *machine.take_dead()):
+            if index in live:
+                continue
+            if index in entries:
+                self.memory_bytes -= len(entries[index].data) + ENTRY_BYTES
+                del entries[index]
+            elif self.spilled is not None and index <= self.spilled.last_index:
+                self.spilled.drop(index)
         self.fresh.clear()
-        if self._data_bytes > self._reported_data_bytes:
-            self.on_growth()
+        self.needs_eviction = False
+        if machine.is_counting or machine.is_save_due:  # more entries may be dead
+            self.request_eviction()
+        if self.memory_bytes > self.memory_bytes_max:
+            self.on_excess()
         if self._index - self._rows_discarded_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
             self._discard_changed_rows()
 

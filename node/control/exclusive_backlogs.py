@@ -1,123 +1,170 @@
-"""Bounds the messages that wait in this node's transient queues. Their bodies have no disk, so they take memory.
+"""Keeps the messages of this node's transient queues within their share of memory, and moves the rest to its disk.
 
-The queues share a pool, which is half of the memory that the node has to spare. A queue may take as much as is still
-free in the pool, which is the dynamic threshold of a switch's shared buffer. So one stalled subscriber gets half of the
-pool, and however many stall, some is left for those that keep up. Beyond that, the publishers of the queue are held up
-(publisher_holds.py).
+The queues share the entries of one group, so the share is that of all together, and the oldest entries go first. It
+does not matter whether their messages are ready, delayed or unacknowledged. Queues that keep up never reach the disk.
 
-Other nodes still send what they have routed before they learn of a hold. In a large cluster that can be more than this
-node has left. Then it takes nothing from them until it has room again, and they keep it meanwhile.
-
-The memory is taken by entries, each of which stays while any queue needs one of its messages. Their sum is exact. The
-weight of a queue is that of the entries which it keeps, so each queue of a fanout weighs as much as all together.
+While publishers are faster than the disk, the group applies nothing until the disk has caught up. That slows them as
+a shard's log would. A disk that fails or stalls is not waited for. The entries then stay in memory, and the memory
+alarm blocks the publishers. Other nodes learn of it late, so a node without room takes nothing from them meanwhile.
 """
 
-from collections.abc import Mapping
-from heapq import nlargest
-from typing import Final
+from collections.abc import Generator, Mapping
+from contextlib import suppress
+from typing import Final, override
 
-from cluster.replication.transient_group import ENTRY_BYTES, TransientGroup
+from cluster.cluster_time import TICK_MS, Clock
+from cluster.interfaces import ReadPending
+from cluster.replication.spill import SEGMENT_BYTES_MAX, SpilledEntries, SpillFile
+from cluster.replication.transient_group import TransientGroup
 from cluster.types import Entry
-from node.broker.queues.transient import TransientQueueMachine
+from node.broker.queues.machine import QueueMachine
+from node.broker.queues.moves.weights import weight_of
+from node.control.disk_shares import DiskShares, survey_disk_shares
+from node.session.control_loop import ControlLoop
 from node.session.flow_control.memory_guard import MemoryGuard
 
-RELEASE_SHARE: Final = 0.875
-"""A hold ends below this share of the threshold."""
-REVIEW_STEP_DIVISOR: Final = 16
-"""The queues are reviewed again as soon as they have taken one of so many parts of what was free."""
-OWNER_ALLOWANCE_DIVISOR: Final = 4
-"""One of so many parts of the pool is for what the owners of held queues still add to them."""
-WEIGHED_QUEUES_MAX: Final = 32
-"""In one review, those that have changed most. The others are taken to have messages like their earlier ones."""
+SHARE_DIVISOR: Final = 4
+"""The queues get one of so many parts of the memory that the node has to spare, and at least a reserve."""
+SHARE_BYTES_MAX: Final = 256 << 20
+"""More would only take memory from the page cache, which serves a backlog as well."""
+UNWRITTEN_SEGMENTS_MAX: Final = 8
+"""So many segments may be on their way to the disk. Together they are at most half as large as the share."""
+TURN_ENTRIES_MAX: Final = 4_096
+"""A turn spills no further segment after so many entries."""
+DISK_WAIT_MS_MAX: Final = 1_000
+"""The longest time for which the group waits for the disk."""
 
 
-class ExclusiveBacklogs:
-    """Decides which transient queues hold up their publishers. While all are short, it looks at none of them.
+class ExclusiveBacklogs(ControlLoop):
+    """Spills the entries of the node's transient group, and says what they take.
 
     Attributes:
-        held: the weight of each such queue in bytes, by uid.
-        has_room_for_owners: by uid, whether it has grown by less than its allowance since its hold began.
+        failed_read_ms: when the disk last lost an entry. None: it never did.
     """
 
-    def __init__(self, group: TransientGroup, machine: TransientQueueMachine, guard: MemoryGuard) -> None:
+    def __init__(
+        self, group: TransientGroup, machine: QueueMachine, file: SpillFile, guard: MemoryGuard, clock: Clock
+    ) -> None:
         self._group = group
         self._machine = machine
+        self._file = file
         self._guard = guard
-        self.held: dict[int, int] = {}
-        self.has_room_for_owners: dict[int, bool] = {}
-        self._first_weights: dict[int, int] = {}  # of `held`
-        self._weighed: dict[int, tuple[int, int]] = {}  # by uid: so many messages have weighed so many bytes
-        self._room = guard.own_room
-        self._measured_bytes = 0  # the part of `size_bytes` that `_room` has seen
+        self._clock = clock
+        self._spilled = group.spilled = SpilledEntries(file)
+        self._measured_bytes = 0  # `memory_bytes` when the node last measured its room
+        self._wait_ends_ms: int | None = None  # set while the disk is behind
+        self._sparse_segments: list[int] = []
+        self._failed_reads = 0
+        self.failed_read_ms: int | None = None
+        group.on_excess, group.memory_bytes_max = self._spill, SHARE_BYTES_MAX
 
     @property
-    def size_bytes(self) -> int:
-        """Of all queues together."""
-        return self._group.memory_bytes
+    def memory_bytes(self) -> int:
+        """What the messages of all queues take in memory."""
+        return self._group.memory_bytes + self._file.unwritten_bytes
+
+    @property
+    def disk_bytes(self) -> int:
+        """What they take on the disk."""
+        return max(self._spilled.size_bytes - self._file.unwritten_bytes, 0)
+
+    @property
+    def share_bytes(self) -> int:
+        """What they may take in memory."""
+        return self._group.memory_bytes_max
+
+    @property
+    def write_error(self) -> str:
+        """Why the disk takes no more; empty if it does."""
+        return self._file.error
 
     @property
     def entries(self) -> Mapping[int, Entry]:
-        """What `size_bytes` counts."""
+        """Those that are in memory."""
         return self._group.entries
 
-    @property
-    def owner_allowance_bytes(self) -> int:
-        return self._pool_bytes // OWNER_ALLOWANCE_DIVISOR
-
-    def review(self) -> None:
-        """Bring `held` up to date, and tell the group at which size that is due again."""
-        if self._room is not self._guard.own_room:
-            self._room, self._measured_bytes = self._guard.own_room, self.size_bytes
-        size_bytes, reserve_bytes = self.size_bytes, self._room.reserve_bytes
-        free_bytes = self._pool_bytes - size_bytes
-        if size_bytes <= free_bytes * RELEASE_SHARE:  # no queue weighs more than all
-            self.held, self._weighed = {}, {}
-        else:
-            weights = self._weigh_all()
-            # Whatever has filled the pool, a subscriber that keeps up gets its share of a reserve.
-            threshold = max(free_bytes, reserve_bytes // max(len(weights), 1))
-            self.held = {
-                uid: weight
-                for uid, weight in weights.items()
-                if weight > (threshold * RELEASE_SHARE if uid in self.held else threshold)
-            }
-        self._review_allowances()
-        self._group.is_full = free_bytes < 0 and size_bytes - self._measured_bytes >= self._room.free_bytes
-        self._group.report_growth(max(free_bytes, reserve_bytes) // REVIEW_STEP_DIVISOR)
-
-    def _review_allowances(self) -> None:
-        first = {uid: self._first_weights.get(uid, weight) for uid, weight in self.held.items()}
-        self._first_weights = first
-        allowance_bytes = self.owner_allowance_bytes // max(len(first), 1)
-        self.has_room_for_owners = {uid: self.held[uid] - first[uid] <= allowance_bytes for uid in first}
-
-    def heaviest(self) -> tuple[int, int]:
-        """The weight and the uid of a queue, for operators. Zeros: all are empty."""
-        weights = self.held or self._machine.stored_bytes_by_uid()
+    def heaviest(self) -> tuple[float, int]:
+        """The queue with the largest backlog, for operators: about its part of all, and its uid. Zeros: none."""
+        weights = {uid: weight_of(queue) for uid, queue in self._machine.stored_queues().items()}
         weight, uid = max(zip(weights.values(), weights, strict=True), default=(0, 0))
-        return min(weight, self.size_bytes), uid
+        return (weight / sum(weights.values()), uid) if weight else (0, 0)
+
+    def survey(self) -> Generator[int, None, DiskShares]:
+        """Find out which queues keep `disk_bytes`. It yields costs as in moves/weights.py."""
+        return survey_disk_shares(self._spilled, self._machine, self.disk_bytes)
+
+    def follow_room(self, _budget_bytes: int) -> None:
+        """The node has measured its memory."""
+        room, self._measured_bytes = self._guard.own_room, self.memory_bytes
+        share_bytes = max((room.spare_bytes + self._measured_bytes) // SHARE_DIVISOR, room.reserve_bytes)
+        self._group.memory_bytes_max = min(share_bytes, SHARE_BYTES_MAX)
+        self._review()
+
+    @override
+    def on_prefetch(self) -> None:
+        if self._wait_ends_ms is not None:
+            self._review()
+
+    @override
+    def tick(self) -> bool:
+        if self._wait_ends_ms is not None:
+            self._review()
+        if self._sparse_segments:
+            self._compact()
+        return self._group.awaits_disk or bool(self._sparse_segments)
+
+    @override
+    def start_pass(self) -> None:
+        if self._spilled.has_sparse_segments:
+            self._sparse_segments = self._spilled.age()
+        if self._failed_reads != self._spilled.failed_reads:
+            self._failed_reads, self.failed_read_ms = self._spilled.failed_reads, self._clock.now_ms
 
     @property
-    def _pool_bytes(self) -> int:
-        return max((self._room.spare_bytes + self._measured_bytes) // 2, self._room.reserve_bytes)
+    def _segment_bytes(self) -> int:
+        return min(self.share_bytes // (2 * UNWRITTEN_SEGMENTS_MAX), SEGMENT_BYTES_MAX)
 
-    def _weigh_all(self) -> dict[int, int]:
-        """By uid, for the queues that have messages."""
-        machine, size_bytes = self._machine, self.size_bytes
-        counts, body_bytes = machine.message_counts(), machine.stored_bytes_by_uid()
-        weighed = self._weighed = {uid: self._weighed.get(uid, (0, 0)) for uid in counts}
-        changes = {
-            uid: change
-            for uid, count in counts.items()
-            if (change := abs(count - weighed[uid][0])) or uid not in self.held
-        }
-        for uid in nlargest(WEIGHED_QUEUES_MAX, changes, key=changes.__getitem__):
-            weighed[uid] = (counts[uid], machine.kept_bytes(uid, self._entry_bytes))
-        return {
-            uid: min(max(weight * counts[uid] // max(count, 1), body_bytes.get(uid, 0)), size_bytes)
-            for uid, (count, weight) in weighed.items()
-        }
+    @property
+    def _is_disk_behind(self) -> bool:
+        return self._file.unwritten_bytes > (UNWRITTEN_SEGMENTS_MAX - 1) * self._segment_bytes
 
-    def _entry_bytes(self, indexes: set[int]) -> int:
-        entries = self._group.entries
-        return sum([len(entries[index].data) + ENTRY_BYTES for index in indexes if index in entries])
+    def _spill(self) -> None:
+        group = self._group
+        count_min = len(group.entries) - TURN_ENTRIES_MAX
+        while (
+            group.memory_bytes > self.share_bytes
+            and len(group.entries) > count_min
+            and not self._is_disk_behind
+        ):
+            group.spill(self._segment_bytes)
+            if not group.awaits_disk:  # a disk that was given up works again
+                self._wait_ends_ms = None
+        self._review()
+
+    def _review(self) -> None:
+        """Begin or end the wait for the disk, or have the rest spilled at the end of the next turn."""
+        group, now_ms = self._group, self._clock.now_ms
+        has_excess = group.memory_bytes > self.share_bytes
+        is_stuck = has_excess and self._is_disk_behind
+        if not has_excess:
+            self._wait_ends_ms = None
+        elif not is_stuck:
+            group.request_eviction()
+        elif self._wait_ends_ms is None:
+            self._wait_ends_ms = now_ms + DISK_WAIT_MS_MAX - TICK_MS
+        may_wait = self._wait_ends_ms is not None and now_ms < self._wait_ends_ms and not self._file.error
+        if group.awaits_disk and not may_wait:
+            group.request_eviction()
+        group.awaits_disk = may_wait and not group.is_mid_apply
+        has_room = self.memory_bytes - self._measured_bytes < self._guard.own_room.free_bytes
+        group.is_full = is_stuck and not may_wait and not has_room
+
+    def _compact(self) -> None:
+        """Rewrite as many mostly dead segments as may be on their way to the disk."""
+        segments, left_bytes = self._sparse_segments, UNWRITTEN_SEGMENTS_MAX * SEGMENT_BYTES_MAX
+        for key in segments[:UNWRITTEN_SEGMENTS_MAX]:
+            if self._is_disk_behind or left_bytes <= 0:
+                return
+            with suppress(ReadPending):
+                left_bytes -= self._spilled.rewrite(key, {})
+                segments.remove(key)

@@ -7,9 +7,11 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore
 from cluster.multiraft.host import Host
 from cluster.multiraft.idle_mode import IdleMode
+from cluster.replication.spill import SpillFile
 from node.broker.queues.machine import QueueMachine
 from node.control.auditor import Auditor
 from node.control.drain import ClientDrain
+from node.control.exclusive_backlogs import ExclusiveBacklogs
 from node.control.flows import QueueFlows
 from node.control.hollower import Hollower
 from node.control.leader_tasks import LeaderTaskRunner
@@ -44,6 +46,7 @@ class ControlLoops:
         disk: DiskGauges,
         memory_reports: MemoryReports,
         *,
+        spill_file: SpillFile,
         shards: Mapping[int, QueueMachine],
         queues: Mapping[int, QueueMachine],
         moves_queues: bool,
@@ -58,6 +61,11 @@ class ControlLoops:
         self.reconciler = Reconciler(host.directory, metadata, queues, self.auditor, context.memory)
         self.leader_tasks = LeaderTaskRunner(host, queues, self.reconciler, context, self.changed_groups)
         self.publisher_holds = PublisherHolds(host, queues, context)
+        own = host.transients.own
+        self.exclusive_backlogs = ExclusiveBacklogs(
+            own, queues[own.id], spill_file, context.memory, host.clock
+        )
+        memory_reports.cache_limits.append(self.exclusive_backlogs.follow_room)
         self.name_eviction = NameEviction(context, shards, self.auditor)
         self.retiring = RetirementController(frontend, host.handles)
         self._quotas = StorageQuotas(host, context, queues)
@@ -74,6 +82,7 @@ class ControlLoops:
             QueueFlows(host, frontend, queues, changed=self.changed_groups),
             self.leader_tasks,
             self.publisher_holds,
+            self.exclusive_backlogs,
             self._quotas,
             _Passes(self, host.idle_mode),
             self.placement,

@@ -18,7 +18,7 @@ class MemoryReports:
         self._messenger = host.messenger
         self._frontend = frontend
         self._headroom_by_node: dict[int, Room] = {}
-        self.cache_limits: list[Callable[[int], None]] = []  # they resize the caches outside the core
+        self.cache_limits: list[Callable[[int], None]] = []  # they resize what follows the room
         host.messenger.on(MemoryReport, self._receive)
 
     def report(

@@ -1,6 +1,6 @@
 """Tells all nodes which queues must hold up their publishers (node/session/publishing/held_queues.py).
 
-These are the queues whose waiting dead letters are at their bound, and the transient ones whose backlog is.
+These are the `at-least-once` queues whose waiting dead letters are at their bound.
 """
 
 from collections.abc import Mapping
@@ -9,8 +9,6 @@ from typing import Final
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import QueueHolds
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.transient import TransientQueueMachine
-from node.control.exclusive_backlogs import ExclusiveBacklogs
 from node.session.context import SessionContext
 from node.session.control_loop import ControlLoop
 from node.session.publishing.held_queues import HOLD_MS
@@ -29,11 +27,6 @@ class PublisherHolds(ControlLoop):
         self._for_letters: set[int] = set()
         self._announced: set[int] = set()
         self._due_ms = 0
-        own = host.transients.own
-        transient = queues[own.id]
-        assert isinstance(transient, TransientQueueMachine)
-        self.backlogs = ExclusiveBacklogs(own, transient, context.memory)
-        own.on_growth = self._on_growth
         host.messenger.on(QueueHolds, self._receive)
 
     def tick(self) -> bool:
@@ -46,34 +39,20 @@ class PublisherHolds(ControlLoop):
                 if machine.with_waiting_letters and self._host.directory[group].leads
                 for uid in filter(machine.holds_up_publishers, machine.with_waiting_letters)
             }
-            self._review()
-            if self._announced or self._for_letters or self.backlogs.held:
+            if self._announced or self._for_letters:
                 self._announce()
             self._held.expire(now_ms)
         if pressure.held_up and pressure.end_holds(self._held, now_ms):
             self._context.moves.ended.fire()
         return bool(self._held or pressure.held_up)
 
-    def _on_growth(self) -> None:
-        """A tick would be too late: until then, publishers can bring more than the node has left."""
-        self._review()
-        if not self._announced.issuperset(self.backlogs.held):
-            self._announce()
-
-    def _review(self) -> None:
-        self.backlogs.review()
-        self._held.has_room_for_owners = self.backlogs.has_room_for_owners
-
     def _announce(self) -> None:
         node, detector = self._context.node, self._host.health.detector
-        self._announced = self._for_letters.union(self.backlogs.held)
-        records = filter(None, map(node.metadata.topology.queue_by_uid, self.backlogs.held))
-        owners = [each.owner.session for each in records if each.owner is not None]
-        self._held.set_owners(owners, self.backlogs.owner_allowance_bytes)
+        self._announced = self._for_letters
         uids = tuple(sorted(self._announced))
         self._follow(node.node_id, uids)
         for peer in self._host.peers:
-            # Messages for a transient queue go round a broken link, so its hold must do that too.
+            # Messages go round a broken link, so a hold must do that too.
             if via := peer if peer in detector.contacts else detector.find_relay_to(peer):
                 self._host.messenger.send(via, QueueHolds(node.node_id, peer, uids))
 

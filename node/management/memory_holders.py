@@ -361,10 +361,11 @@ def begin_survey(view: NodeView, root: object) -> Survey:
     survey.sizes.add(Holder.OUTPUT, view.clients.unread_bytes)  # the event loop has it
     survey.sizes.measure(Holder.QUEUES, *view.queues.values())  # no sample may leave one out
     exclusive = view.exclusive_backlogs
-    heaviest_bytes, uid = exclusive.heaviest()
+    part, uid = exclusive.heaviest()
+    heaviest_bytes = int(part * exclusive.memory_bytes)
     survey.pass_over(exclusive.entries)
     survey.sizes.add(Holder.EXCLUSIVE_MESSAGES, heaviest_bytes, uid=uid)
-    survey.sizes.add(Holder.EXCLUSIVE_MESSAGES, exclusive.size_bytes - heaviest_bytes)
+    survey.sizes.add(Holder.EXCLUSIVE_MESSAGES, exclusive.memory_bytes - heaviest_bytes)
     return survey
 
 

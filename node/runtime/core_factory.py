@@ -11,6 +11,7 @@ from functools import partial
 from cluster.cluster_time import TICK_MS
 from cluster.multiraft.host import HostOptions
 from cluster.replication.checkpoint import StagedCheckpoint
+from cluster.replication.spill import SpillFile
 from cluster.replication.steps import TURN_NS, TurnBudget
 from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP
@@ -55,6 +56,7 @@ def make_core(
     config: Config,
     local: LocalRoster,
     store: LmdbStore,
+    spill_file: SpillFile,
     *,
     boot: int,
     marks: Mapping[int, int],
@@ -99,6 +101,7 @@ def make_core(
             partial(_bytes_until_disk_alarm, config, store),
             partial(_bytes_left_for_move, store),
         ),
+        spill_file=spill_file,
         moves_queues=config.move_queues,
     )
 

@@ -70,6 +70,8 @@ class MeteredNode(Scene):
         note, submit = disk.note, disk.submit
         disk.note = lambda writes: note(list(map(_copy_of, writes)))
         disk.submit = lambda turn, writes: submit(turn, list(map(_copy_of, writes)))
+        spill = self.here.spill_file.write
+        self.here.spill_file.write = lambda _: spill([])  # no story reads it back
 
     def client(self) -> Client:
         """It drops what it gets, which must be no error."""

@@ -154,7 +154,7 @@ def move(node: MeteredNode, count: int) -> None:
 
 
 def stalled_subscriber(node: MeteredNode, count: int) -> None:
-    """The publisher sends twice the node's spare memory, unless it is held up. Exclusive queues may take half."""
+    """The publisher sends twice the node's spare memory. Exclusive queues may take half, with what awaits the disk."""
     publisher, subscriber = node.client(), node.client()
     spare_bytes = count * len(LARGE_BODY) // 2
     reserve_bytes = spare_bytes // 32

@@ -165,8 +165,8 @@ def topic_is_matched_word_by_word(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TopicTrie, "reached", lambda trie, key: trie.match_within_limit(key, 1 << 30))
 
 
-def exclusive_queues_hold_nobody_up(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(ExclusiveBacklogs, "review", lambda _: None)
+def exclusive_queues_stay_in_memory(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(ExclusiveBacklogs, "_spill", lambda _: None)
 
 
 def joined_runs_are_free(patch: pytest.MonkeyPatch) -> None:
@@ -196,7 +196,7 @@ MUTANTS = {
     each_queue_is_matched_with_each_policy: ("many policies", "a policy for no queue, and a message: a turn"),
     topic_is_matched_word_by_word: ("many hashes", "a message with a long key: a turn"),
     deliveries_leave_at_once: ("long: queue", "the end of the connection: a turn"),
-    exclusive_queues_hold_nobody_up: ("stalled subscriber", "the backlog: it grew"),
+    exclusive_queues_stay_in_memory: ("stalled subscriber", "the backlog: it grew"),
     joined_runs_are_free: ("long: queue", "a consumer without a prefetch: it grew"),
     returned_runs_are_free: ("long: ordered queue", "a nack of all: it grew"),
     dead_letters_take_no_budget: ("dead letters of one timer", "the expiry: a turn"),

@@ -18,6 +18,7 @@ from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group, Handle
 from cluster.roster import Roster
+from node.control.exclusive_backlogs import ExclusiveBacklogs
 from node.core import NodeCore
 from node.session.context import SessionContext, SessionOptions
 from node.session.delivery.consumer import Consumers
@@ -41,6 +42,10 @@ Sessions = HasFrontend | Frontend
 
 def host_of(core: NodeCore) -> Host:
     return core.host
+
+
+def backlogs_of(core: NodeCore) -> ExclusiveBacklogs:
+    return core.loops.exclusive_backlogs
 
 
 def groups_of(core: NodeCore) -> dict[int, Group]:

@@ -15,6 +15,7 @@ from node.session.context import SessionOptions
 from node.session.interfaces import Output
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
+from tests.sim.spill_file import SimSpillFile
 
 START_MS = 1_700_000_000_000
 
@@ -39,6 +40,7 @@ class SingleNode:
         options = HostOptions(
             1, roster_of(1, 1), boot=self.now_ms, election_ticks=4, version=version, floor=min(version, FLOOR)
         )
+        self.spill_file = SimSpillFile()
         self.core = NodeCore(
             options,
             SessionOptions(),
@@ -48,6 +50,7 @@ class SingleNode:
             now_ms=self.now_ms,
             services=partial(mqtt_services, MqttOptions()),
             disk=DiskGauges(),
+            spill_file=self.spill_file,
         )
         self.wait(40)
 

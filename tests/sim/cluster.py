@@ -49,6 +49,7 @@ from tests.sim.disk import Disk
 from tests.sim.limits import Limits
 from tests.sim.pace import Pace
 from tests.sim.sockets import SimSocket
+from tests.sim.spill_file import SimSpillFile, spill_file_of
 from tests.sim.world import SimNode, World
 
 ROSTER_LAG_MS = (0, 0, 10, 200)
@@ -212,6 +213,7 @@ class SimCluster:
         self.shards = shards
         self.limits = limits or Limits()
         self.cores: dict[int, NodeCore] = {}
+        self.spill_files: dict[int, SimSpillFile] = {}
         self.clients: dict[tuple[int, int], SimSocket] = {}
         self.requests = Requests()
         self.amqp_client_for: Callable[[SimSocket], AmqpClient] = _plain_amqp_client
@@ -298,6 +300,7 @@ class SimCluster:
             work_clock_ns=pace.work_clock_ns if pace.chance else int,
         )
         rng = random.Random(world.random.random())
+        self.spill_files[sim.id] = spill_file_of(world, sim)
         core = NodeCore(
             options,
             self.session_options(),
@@ -307,6 +310,7 @@ class SimCluster:
             now_ms=world.now_ms + sim.clock_ms,
             services=self.services,
             disk=DiskGauges(),
+            spill_file=self.spill_files[sim.id],
         )
         core.frontend.__class__ = WatchedFrontend
         core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + IDS_PER_BOOT)

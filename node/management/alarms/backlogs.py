@@ -1,45 +1,45 @@
-"""Names the subscriber whose messages take most memory, for the alarms `slow_subscriber` and `memory`."""
+"""Names the subscriber with the largest backlog, for the alarms `slow_subscriber` and `memory`."""
 
 from collections.abc import Iterator
 from typing import Final
 
-from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.command_line import warren_command
 from node.management.alarms.context import AlarmContext
 from node.management.finding import Finding, Text, mention
 from node.management.view.node import NodeView
 from node.session.clients.client import ClientSession
 
-HELD_ALARM_MS: Final = 3_000
-"""A shorter hold is only flow control: the subscriber reads, and its publishers get its pace."""
+BACKLOG_ALARM_MS: Final = 10_000
+"""A backlog that leaves the disk sooner was only a burst."""
+LOSS_ALARM_MS: Final = 3_600_000
+"""The alarm reports for so long that the disk has lost a part of a backlog."""
 GENERAL_REMEDY: Final = (
     "let their subscribers read them, or close these connections, which drops the messages"
 )
 
 
 def check_slow_subscribers(context: AlarmContext) -> Iterator[Finding]:
-    """Name the heaviest of this node's queues that hold up their publishers."""
-    view, held = context.view, context.view.exclusive_backlogs.held
-    lasting = [
-        uid
-        for uid in held
-        if (uid & DIRECT_REPLY_UID_BIT or view.metadata.topology.queue_by_uid(uid))
-        and context.now_ms - context.onsets.note("held", uid) >= HELD_ALARM_MS
-    ]
-    if not lasting:
+    """Report that the backlogs of this node's exclusive queues take much of its disk, or that the disk fails them."""
+    view, backlogs = context.view, context.view.exclusive_backlogs
+    if backlogs.failed_read_ms is not None and view.now_ms() - backlogs.failed_read_ms < LOSS_ALARM_MS:
+        problem = "messages of exclusive queues were lost, because the disk did not return them:"
+        yield Finding(problem, "look for errors in the kernel's log, and replace the disk")
+    if backlogs.write_error:
+        problem = f"stay in memory, because the disk takes no more ({backlogs.write_error})"
+    elif backlogs.disk_bytes >= backlogs.share_bytes:
+        problem = f"take {backlogs.disk_bytes >> 20} MiB of this node's disk"
+    else:
         return
-    uid = max(lasting, key=held.__getitem__)
+    if context.now_ms - context.onsets.note("spilled") < BACKLOG_ALARM_MS and not backlogs.write_error:
+        return
+    _, uid = backlogs.heaviest()
     queue = Text("a queue of direct replies")
     if record := view.metadata.topology.queue_by_uid(uid):
         where = f"exclusive queue {record.name!r} of vhost {record.vhost!r}"
         queue = mention("queue", where, vhost=record.vhost, name=record.name)
-    others = f", and so are those of {len(lasting) - 1:,} more" if lasting[1:] else ""
-    yield Finding(
-        "the publishers of "
-        + queue
-        + f" are held up{others}, because its waiting messages take {held[uid] >> 20} MiB of memory:",
-        remedy_for(view, uid),
-    )
+    if uid:
+        problem = f"the backlogs of exclusive queues {problem}, and the largest is that of "
+        yield Finding(problem + queue + ":", remedy_for(view, uid))
 
 
 def remedy_for(view: NodeView, uid: int) -> Text:

@@ -99,6 +99,11 @@ def _node(core: NodeCore) -> list[Metric]:
             core.frontend.unread_bytes,
         ),
         Metric.gauge(
+            "exclusive_backlog_disk_bytes",
+            "Disk space taken by the backlogs of exclusive queues and direct replies.",
+            core.loops.exclusive_backlogs.disk_bytes,
+        ),
+        Metric.gauge(
             "connections_waiting",
             "Connections paused because partially received messages fill the input budget.",
             core.frontend.waiting_count,

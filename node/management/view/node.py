@@ -43,7 +43,7 @@ class NodeView:
         self.evicted_names: Final[Mapping[RememberedState, int]] = core.loops.name_eviction.evicted
         self.given_up_moves: Final[Sequence[tuple[int, MovePlan, str]]] = core.loops.moves.transfers.given_up
         self.paused_jobs: Final = core.loops.leader_tasks.paused_jobs
-        self.exclusive_backlogs: Final = core.loops.publisher_holds.backlogs
+        self.exclusive_backlogs: Final = core.loops.exclusive_backlogs
         self.now_ms: Final = core.now_ms
         self.cluster_ms: Final = core.cluster_ms
         self.log_time: Final = core.host.directory.log_time

@@ -458,7 +458,7 @@ def _check_held(session: ClientSession, messages: MessageCursor, plan: RoutePlan
     try:
         router.check_held(plan)
     except QueueHeld as held:
-        if (session.ended and session.has_metadata_state) or router.held.spares(session, plan):
+        if session.ended and session.has_metadata_state:
             messages.was_inspected = True  # so the plan is not cached for other clients
         else:
             session.context.pressure.hold_up(session, held.uid)
