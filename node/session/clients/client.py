@@ -23,6 +23,7 @@ from node.session.clients.timers import Timer
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
+from node.session.flow_control.read_gate import Hold
 from node.session.interfaces import NO_SOCKET, LoginRefused, RequestRefused
 from node.session.monitoring.counters import Churn
 from node.session.pending_requests import Task, Waiter
@@ -347,14 +348,17 @@ class ClientSession(ClientConnection):
     def charge_unread_replies(self, chunks: Chunks) -> None:
         """Charge output that goes to a client which is not `writable`.
 
-        It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a
-        client that keeps sending requests and reads nothing. Only a full socket is a reason for that: held bytes wait
-        for a request of the client, which must be read.
+        It consists of replies and returned messages. So the node stops reading a client that keeps sending requests
+        and reads nothing. Only a full socket is a reason for that: held bytes wait for a request of the client, which
+        must be read. Replies are no submitted bytes, because other publishers wait for those to drain.
         """
         if not self.ended and self.unread_bytes - self.held_bytes > UNREAD_BYTES_MAX:
-            size_bytes = sum([len(chunk) for chunk in chunks])
-            self._unread_reply_bytes += size_bytes
-            self.charge(size_bytes)
+            self._unread_reply_bytes += sum([len(chunk) for chunk in chunks])
+            budget, bytes_max = self.context.output_budget.budget, self.context.options.connection_bytes_max
+            if budget.size_bytes > budget.bytes_max:
+                bytes_max = min(bytes_max, budget.connection_share_bytes)
+            if self._unread_reply_bytes > bytes_max:
+                self.context.gate.hold(self, Hold.UNREAD_REPLIES)
 
     def set_unread_output(self, size_bytes: int, pinned_bytes: int = 0) -> None:
         """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
@@ -364,8 +368,8 @@ class ClientSession(ClientConnection):
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self
         if size_bytes <= UNREAD_BYTES_MAX and self._unread_reply_bytes:
-            reply_bytes, self._unread_reply_bytes = self._unread_reply_bytes, 0
-            self.release(reply_bytes)
+            self._unread_reply_bytes = 0
+            self.context.gate.release(self, Hold.UNREAD_REPLIES)
 
     def set_withheld(self, *, is_withheld: bool) -> None:
         """While its output waits (withheld_output.py), no socket would stop further deliveries."""

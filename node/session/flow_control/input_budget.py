@@ -172,7 +172,8 @@ class InputBudget:
 
     def _is_backpressured(self, session: ClientConnection) -> bool:
         """It has a backlog or has submitted too much, so its socket is not read, and its silence is no fault."""
-        return session.core.has_backlog or self._gate.must_wait(session)
+        is_own_fault = session.holds & Hold.UNREAD_REPLIES
+        return not is_own_fault and (session.core.has_backlog or self._gate.must_wait(session))
 
     def _holders(self) -> list[ClientConnection]:
         return [each for each in self.budget.holders if isinstance(each, ClientConnection)]
@@ -192,7 +193,9 @@ class InputBudget:
     def _is_too_slow(self, session: ClientConnection) -> bool:
         """If its input waits in the socket, the node is the slow one: each turn reads at most one small buffer."""
         needed_bytes = max(BYTES_PER_CHECK_MIN, session.partial_bytes // CHECKS_PER_MESSAGE_MAX)
-        return session.received_bytes < needed_bytes and not self._timers.has_unread(session.conn)
+        if session.received_bytes >= needed_bytes:
+            return False
+        return session.holds & Hold.UNREAD_REPLIES != 0 or not self._timers.has_unread(session.conn)
 
     def _fits(self, session: ClientConnection, size_bytes: int, room_bytes: int) -> bool:
         """The part for small holders is not for it, but what they hold of that is not in its way."""

@@ -23,6 +23,7 @@ class Hold(IntEnum):
     INPUT_BUDGET = 64  # the message that it has begun does not fit (input_budget.py)
     LEASE = 128  # the node lacks the metadata lease (held_input.py)
     HELD_QUEUE = 256  # it keeps publishing to a queue that holds up its publishers (backpressure.py)
+    UNREAD_REPLIES = 512  # it keeps sending requests, and does not read their replies (clients/client.py)
 
 
 _FLOW_CONTROL: Final = ~Hold.LEASE

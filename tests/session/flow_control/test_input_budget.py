@@ -6,7 +6,11 @@ from node.broker.metadata.records import Scope
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
-from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
+from node.session.flow_control.input_budget import (
+    BYTES_PER_CHECK_MIN,
+    CHECKS_PER_MESSAGE_MAX,
+    STALL_TIMEOUT_MS,
+)
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.flow_control.unread_deliveries import SocketBacklog
 from tests.node.parts import input_budget_of, memory_guard_of
@@ -145,6 +149,19 @@ def test_client_that_goes_on_is_not_refused() -> None:
     assert (other.paused, _closes(slow)) == (True, [])
 
 
+def test_client_that_would_take_too_long_for_its_message_is_refused() -> None:
+    broker = Loopback(budget_bytes_max=10 * ROOM)
+    slow, other = ready(broker), ready(broker)
+    _begin(slow, size=6 * ROOM)
+    _begin(other, size=6 * ROOM)
+    check_bytes = 6 * ROOM // CHECKS_PER_MESSAGE_MAX * 9 // 10
+    assert check_bytes > BYTES_PER_CHECK_MIN
+    for _ in range(3):
+        slow.write(_frame(3, 1, bytes(check_bytes)))
+        _pass_time(broker, STALL_TIMEOUT_MS)
+    assert (other.paused, len(_closes(slow))) == (False, 1)
+
+
 def test_client_whose_input_waits_for_a_busy_node_is_not_refused() -> None:
     broker = Loopback(budget_bytes_max=ROOM)
     unread, other = ready(broker), ready(broker)
@@ -281,3 +298,17 @@ def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
         _begin(client)
     assert [len(_closes(client)) for client in (*clients, other)] == [0, 0, 1, 0]
     assert other.paused
+
+
+def test_a_client_that_reads_no_replies_keeps_no_reservation_from_others() -> None:
+    """Its socket is not read, but that is its own doing."""
+    broker = Loopback(budget_bytes_max=ROOM, connection_bytes_max=10_000)
+    careless, careful = ready(broker), ready(broker)
+    broker.writable(careless.open(2), is_writable=False)
+    _begin(careless)
+    careless.publish("nowhere", bytes(6_000), bytes(6_000), channel=2, mandatory=True)
+    broker.frontend.watch_sockets(lambda _: SocketBacklog(), has_unread=lambda _: True)
+    _begin(careful)
+    assert (careless.is_paused(), careful.is_paused()) == (True, True)
+    _pass_time(broker, STALL_TIMEOUT_MS + 2_000)
+    assert (len(_closes(careless)), careful.is_paused()) == (1, False)

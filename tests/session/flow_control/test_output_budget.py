@@ -138,3 +138,31 @@ def test_who_reads_slowly_stays() -> None:
         _holds(broker, slow, left * BOUND)
         broker.tick(STALL_TIMEOUT_MS - 1000)
     assert not slow.is_closed
+
+
+def _ignore_returns(broker: Loopback, count: int) -> Client:
+    """A client that reads nothing, and publishes up to so many unroutable messages of a tenth of `BOUND`."""
+    client = ready(broker)
+    broker.writable(client, is_writable=False)
+    for _ in range(count):
+        if not client.is_paused():
+            client.publish("nowhere", bytes(BOUND // 10), mandatory=True)
+    return client
+
+
+def test_replies_that_a_client_does_not_read_stop_no_other_publisher() -> None:
+    broker = Loopback(node_bytes_max=BOUND, connection_bytes_max=BOUND * 6 // 10)
+    careless, careful = _ignore_returns(broker, 10), ready(broker)
+    careful.publish("q", bytes(BOUND // 2))
+    assert (careless.is_paused(), careful.is_paused()) == (True, False)
+    broker.writable(careless, is_writable=True)
+    assert not careless.is_paused()
+
+
+@pytest.mark.parametrize(("budget_bytes", "returned"), [(4 << 20, 10), (4 * BOUND, 5)])
+def test_a_full_budget_leaves_a_client_only_its_share_of_unread_replies(
+    budget_bytes: int, returned: int
+) -> None:
+    broker = Loopback(budget_bytes_max=budget_bytes)
+    ready(broker)
+    assert len(_ignore_returns(broker, 10).take()) == returned

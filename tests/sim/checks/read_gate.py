@@ -29,6 +29,7 @@ CAUSES: dict[Hold, Callable[[ClientSession], object]] = {
     Hold.BACKLOG: lambda each: each.core.has_backlog,
     Hold.INPUT_BUDGET: lambda each: each in each.context.input_budget.waiting.owners,
     Hold.HELD_QUEUE: lambda each: each in each.context.pressure.held_up,
+    Hold.UNREAD_REPLIES: lambda each: not each.writable,
     Hold.LEASE: lambda each: not each.node.lease.is_valid,
 }
 assert CAUSES.keys() == set(Hold), "each reason needs its cause"
