@@ -1,38 +1,24 @@
-"""After each turn: a paused socket has a reason, and no reason outlasts its cause.
+"""After each turn: a paused socket has a reason, no reason outlasts its cause, and no wait its time.
 
-It looks only at paused sockets, so it costs next to nothing while there are none.
+It looks only at those who wait, so it costs next to nothing while there are none.
 """
 
-from collections.abc import Callable
+from collections.abc import Hashable
 
+from cluster.cluster_time import TICK_MS
 from node.core import NodeCore
-from node.session.clients.client import ClientSession
 from node.session.flow_control.read_gate import Hold
 from node.session.interfaces import Output, PauseReading, ResumeReading
+from tests.node.parts import context_of
 from tests.sim.checks.history import Violation
+from tests.sim.checks.waits import CAUSES, WAITS
 
 GRACE_MS = 500
 """A reason may need a tick to end."""
 TURN_MS_MAX = 100
 """No more counts of the time between two turns, because the node may have stood still."""
 
-CAUSES: dict[Hold, Callable[[ClientSession], object]] = {
-    Hold.PENDING_BYTES: lambda each: 2 * each.pending_bytes >= each.context.pressure._connection_bytes_max,
-    Hold.NODE_SHARE: lambda each: (
-        2 * each.context.pressure.pending_bytes > each.context.pressure.submitted.bytes_max
-    ),
-    Hold.ALARM: lambda each: (
-        each.context.pressure.shortage or each.vhost in each.context.pressure.full_vhosts
-    ),
-    Hold.PUBLISH_RATE: lambda each: each.conn in each.context.throttles._waiting,
-    Hold.PACING: lambda each: each.pause_count,
-    Hold.BACKLOG: lambda each: each.core.has_backlog,
-    Hold.INPUT_BUDGET: lambda each: each in each.context.input_budget.waiting.owners,
-    Hold.HELD_QUEUE: lambda each: each in each.context.pressure.held_up,
-    Hold.UNREAD_REPLIES: lambda each: not each.writable,
-    Hold.LEASE: lambda each: not each.node.lease.is_valid,
-}
-assert CAUSES.keys() == set(Hold), "each reason needs its cause"
+TIMED = [(name, end) for name, wait in WAITS.items() for end in wait.ends if callable(end.kept)]
 
 
 class ReadGateChecks:
@@ -43,6 +29,8 @@ class ReadGateChecks:
         self._paused: set[int] = set()
         self._causeless: dict[tuple[int, Hold], int] = {}  # for how many milliseconds
         self._checked_ms = 0
+        self._context = context_of(core)
+        self._first_ticks: dict[Hashable, int] = {}  # of those in a wait that has a longest time
 
     def check(self, outputs: list[Output], now_ms: int) -> None:
         for output in outputs:
@@ -50,6 +38,7 @@ class ReadGateChecks:
                 self._paused.add(output.conn)
             elif type(output) is ResumeReading:
                 self._paused.discard(output.conn)
+        self._check_times()
         frontend, node = self._core.frontend, self._core.node_id
         passed_ms, self._checked_ms = min(now_ms - self._checked_ms, TURN_MS_MAX), now_ms
         before, self._causeless = self._causeless, {}
@@ -68,3 +57,12 @@ class ReadGateChecks:
                         raise Violation(
                             "reason does not end", f"{reason.name} holds connection {conn} of n{node}"
                         )
+
+    def _check_times(self) -> None:
+        """It counts the node's ticks, because no wait can end while the node stands still."""
+        before, self._first_ticks, ticks = self._first_ticks, {}, self._core.clock.ticks
+        for name, end in TIMED:
+            for waiter in end.kept(self._context):
+                first = self._first_ticks[waiter] = before.get(waiter, ticks)
+                if (ticks - first - 1) * TICK_MS > end.time:
+                    raise Violation("wait outlasts its time", f"{name} on n{self._core.node_id}")
