@@ -17,12 +17,10 @@ from integration.upgrades.filled_cluster import check, cluster_of, filled, has_r
 from integration.upgrades.rolling import KEPT, check_upgraded, old_cluster, set_program, store
 from integration.upgrades.standby_steps import await_copy_of_now, publish
 from node.broker import version
+from node.management.view.upgrade import CURES
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program, succeed
 
 pytestmark = [pytest.mark.timeout(600), not_relayed("the release does not keep its shards on storage nodes")]
-
-NEW_RULE = {"pattern": "^kept$", "definition": {"dedup-by": "id"}}
-"""A policy that the last release does not know."""
 
 
 def switch(cluster: Cluster, nodes: Iterable[Node], wanted: tuple[str, ...], *, holds: bool = True) -> None:
@@ -61,17 +59,13 @@ def test_single_node_is_held_goes_back_and_is_finished(tmp_path: Path) -> None:
     with old_cluster(Cluster(tmp_path, nodes=1), NEWEST) as cluster:
         (node,) = cluster.nodes
         old = node.program
-        assert "runs the last release" in refusal_to_finish(node)
         switch(cluster, [node], PROGRAM)
         store(node)
         for flag in node.api("GET", "feature-flags"):  # as RabbitMQ's operator does after each upgrade
             node.api("PUT", f"feature-flags/{flag['name']}/enable", {})
         printed = node.command("status").stdout
-        assert "held open by n1" in printed and "- Dead letters wait" in printed and "no alarms" in printed
+        assert "held open by n1" in printed and f"- {CURES[0][:30]}" in printed and "no alarms" in printed
         assert "nothing was changed" in node.command("upgrade", "finish").stderr
-        with pytest.raises(HTTPError) as refused:
-            node.api("PUT", "policies/%2F/new", NEW_RULE)
-        assert b"warren upgrade finish" in refused.value.read()
 
         switch(cluster, [node], old)
         assert cluster.counts("kept", node) == (len(KEPT), 0)
@@ -82,7 +76,6 @@ def test_single_node_is_held_goes_back_and_is_finished(tmp_path: Path) -> None:
         switch(cluster, [node], PROGRAM)
         finish(cluster, node)
         assert "held" not in node.command("status").stdout
-        node.api("PUT", "policies/%2F/new", NEW_RULE)
         check_upgraded(cluster)
         assert node.stop() == 0
         set_program(node, old)
@@ -113,7 +106,7 @@ def test_last_release_runs_on_all_that_held_nodes_have_stored(tmp_path: Path, en
 
 @pytest.mark.long
 def test_wiped_node_that_has_just_copied_a_large_state_goes_back(tmp_path: Path) -> None:
-    """Once there is no way back, such a snapshot is written in a form that the last release cannot replay."""
+    """Such a snapshot is staged in the store, where the last release must find it."""
     with old_cluster(Cluster(tmp_path, settings={"shards": 1}), NEWEST) as cluster:
         first, _, wiped = cluster.nodes
         old = first.program
@@ -184,7 +177,6 @@ def test_upgrade_ends_by_itself_when_no_node_holds_it_any_more(tmp_path: Path) -
 @pytest.mark.parametrize(("nodes", "processes"), [(1, 1), (3, 2)])
 def test_new_cluster_is_not_held(tmp_path: Path, nodes: int, processes: int) -> None:
     with Cluster(tmp_path, nodes, {"hold_upgrade": True, "processes": processes, "shards": 2}) as cluster:
-        cluster.nodes[0].api("PUT", "policies/%2F/new", NEW_RULE)
         await_upgrade(cluster.nodes[-1], state="finished", cures=[])
 
 

@@ -15,7 +15,6 @@ from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
 @not_relayed("the release does not keep its shards on storage nodes")
 def test_each_release_answers_the_other(tmp_path: Path) -> None:
-    """Release 1.2 spells some queries in ways of its own."""
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
     old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
@@ -40,11 +39,11 @@ def test_each_release_answers_the_other(tmp_path: Path) -> None:
 
 
 @not_relayed("the release does not keep its shards on storage nodes")
-def test_requests_of_the_page_beside_release_1_2(tmp_path: Path) -> None:
-    """That release knows no conditions, no bounds and no `actor`. Each shard gets a turn, whoever leads it."""
+def test_requests_of_the_page_beside_the_last_release(tmp_path: Path) -> None:
+    """Each shard gets a turn, whoever leads it."""
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
-    old.program = program(check_out_or_skip("1.2.0", tmp_path / "release"))
+    old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
     with cluster:
         _write_conditionally(new, "users/ann", {"tags": ""}, {"tags": "monitoring"})
         _write_conditionally(new, "vhosts/shop", {"description": "a"}, {"description": "b"})
@@ -76,8 +75,8 @@ def _move_shovel_and_purge(node: Node, source: str, via: str, target: str) -> No
     assert node.api("PUT", f"dry-run/parameters/shovel/%2F/{via}", shovel) == {"warnings": []}
     assert send(node, "PUT", f"parameters/shovel/%2F/{via}", shovel, {"If-None-Match": "*"}).status == 201
     contents = f"queues/%2F/{target}/contents"
-    assert wait_for(lambda: node.api("DELETE", f"dry-run/{contents}") == {"removed": 3}, READY_S_MAX)
+    assert wait_for(lambda: node.api("DELETE", f"dry-run/{contents}")["removed"] == 3, READY_S_MAX)
     assert via in [row["parameter"] for row in node.api("GET", "links")]
 
-    assert send(node, "DELETE", f"{contents}?bound=1.0.9.3", None, {}).status == 400
-    assert node.api("DELETE", f"{contents}?count=true") == {"removed": 3}
+    bound = node.api("DELETE", f"dry-run/{contents}")["bound"]
+    assert node.api("DELETE", f"{contents}?count=true&bound={bound}") == {"removed": 3}

@@ -21,8 +21,6 @@ PAGE_MESSAGES_MAX = 10_000
 """Messages that one request asks for. The API may take fewer."""
 ALSO_TAKEN = ("pending",)
 """The numbers of a response that count more messages that have left the queue. All others count such as stay."""
-BOUND_MARK = "~"
-"""A cursor has it once the whole cluster knows release 1.3."""
 
 
 def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
@@ -172,13 +170,4 @@ def change_selection(
             )
             cursor = body["from"] = response.pop("next")
             totals.update(response)
-            # Without a bound, the next page would find the same messages again at their new time.
-            if (
-                cursor
-                and BOUND_MARK not in cursor
-                and fields.get("delay_ms")
-                and totals[done]
-                and not options.dry_run
-            ):
-                raise RequestError("the others were not looked at: that needs release 1.3 on all nodes")
             progress.update(f"page {pages:,}: {totals[done]:,} {'found' if options.dry_run else done}")

@@ -4,7 +4,6 @@ import time
 from typing import Final
 
 from cluster.roster import node_name_of
-from node import __version__
 from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.moves import describe_move
 from node.cli.output import Item, format_count, shorten, table, terminal_columns, wrap
@@ -45,12 +44,7 @@ def _verdict(status: Item, *, is_standby: bool) -> list[str]:
     health = _describe_health(status, is_standby=is_standby)
     if traffic:
         return [*traffic, f"Otherwise, {health}."]
-    if "attention" in status or is_standby or status["version"] == __version__:
-        return [f"All is well: {health}."]
-    return [
-        f"As for the nodes, {health}.",
-        f"The release of {status['node']} does not report stuck consumers or losses here.",
-    ]
+    return [f"All is well: {health}."]
 
 
 def _describe_health(status: Item, *, is_standby: bool) -> str:

@@ -7,8 +7,8 @@ FINISHED_TEXT = "The upgrade has ended: all rules of this release are in force, 
 
 def is_under_way(status: Item) -> bool:
     """For an answer of `/status`. A new cluster also waits for its nodes, but that is no upgrade to its operator."""
-    upgrade = status["upgrade"]
-    return bool(upgrade["held_by"] or upgrade["older"])
+    upgrade = status.get("upgrade")  # None: the node is no member yet
+    return bool(upgrade and (upgrade["held_by"] or upgrade["older"]))
 
 
 def describe_upgrade(upgrade: Item) -> list[str]:

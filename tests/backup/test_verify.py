@@ -60,6 +60,7 @@ def test_the_backup_of_each_release_verifies(run: Run, backup: Path) -> None:
         "1.0.0": "193 messages in 31 queues",
         "1.1.0": "273 messages in 36 queues",
         "1.2.0": "281 messages in 41 queues",
+        "1.3.0": "288 messages in 45 queues",
     }[backup.name]
     assert (code, results) == (0, [f"can be restored: {held}", "all checksums match"])
 

@@ -26,7 +26,7 @@ DELETED = {
 
 
 def test_search_goes_on_behind_an_empty_page(capsys: pytest.CaptureFixture[str]) -> None:
-    page = {"items": [], "next": "7", "is_recording": True, "is_complete": False}
+    page = {"items": [], "next": "7", "is_complete": False}
     last = page | {"items": [DELETED], "next": None, "is_complete": True}
     last["displaced"] = [{"user": f"app{number}", "until_ms": 0} for number in range(7)]
     Peer.responses = [(200, json.dumps(page)), (200, json.dumps(last))]

@@ -3,9 +3,6 @@
 from types import SimpleNamespace
 from typing import Any
 
-import pytest
-
-from node.broker.version import Capability
 from node.cli.migrate.decisions import Queue, QueueName, Survey
 from node.cli.migrate.relay import Relays
 from node.cli.migrate.report import Report
@@ -33,16 +30,11 @@ def has_relay_for(overview: dict[str, Any]) -> bool:
     return bool(declared)
 
 
-def test_relay_waits_for_the_capability_also_for_a_tenant(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_tenant_gets_a_relay() -> None:
     api = ApiDriver()
     api.use_real_status()
     api.add_user("mia", "management")
     assert has_relay_for(api("GET", "overview", user="mia").json)
-    monkeypatch.setattr(Capability, "MIGRATION_RELAYS", api.view.metadata.version + 1)
-    assert not has_relay_for(api("GET", "overview", user="mia").json)
-    assert "needs release 1.3" in "".join(capsys.readouterr())
 
 
 def test_node_of_release_1_2_gets_no_relay() -> None:

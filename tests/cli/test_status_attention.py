@@ -77,13 +77,6 @@ def test_problems_in_other_virtual_hosts_stay_hidden(api: ApiDriver) -> None:
     assert verdict_of(STATUS | attention_of(api, ["other"])) == ["All is well: n1 reports no alarm."]
 
 
-def test_node_of_1_2_0_cannot_say_that_all_is_well() -> None:
-    assert verdict_of(STATUS | {"version": "1.2.0"}) == [
-        "As for the nodes, n1 reports no alarm.",
-        "The release of n1 does not report stuck consumers or losses here.",
-    ]
-
-
 def test_tables_fit_the_terminal_and_stay_whole_in_a_pipe(api: ApiDriver, peer: type[Peer]) -> None:
     name, pods = "a-queue-with-a-long-name" * 8, [f"warren-production-server-{number}" for number in range(3)]
     api("PUT", f"queues/%2F/{name}", {})

@@ -5,7 +5,6 @@ import pytest
 from node.broker.queues.mqtt import evictions
 from node.broker.queues.mqtt.evictions import TURN_MS
 from node.broker.topics.subscriptions import session_queue_name
-from node.broker.version import Behaviour
 from node.control.mqtt import eviction
 from node.control.usage_reports import DiskGauges
 from tests.protocols.mqtt import client as wire
@@ -154,12 +153,3 @@ def test_backlog_of_a_shared_subscription_ends_with_all_its_members(
     assert survivors(fleet, *"abc") == [*expected]
     assert ("mqtt-share-g/t" in fleet.queue_names()) == is_one_connected
     assert fleet.persistent("b").connack.is_present == is_one_connected
-
-
-def test_nothing_ends_before_the_upgrade_does(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_1_2)
-    leave_backlogs(fleet, a=50)
-    set_disks(fleet, 0)
-    fleet.wait(REVIEW_MS)
-    assert survivors(fleet, "a") == ["a"]

@@ -1,6 +1,5 @@
 """The chart's side of a held upgrade: it says so, does not finish it by accident, and can go back."""
 
-from tests.compatibility.releases import NEWEST
 from tests.helm.api_server import ApiServer
 from tests.helm.chart import STATEFUL_SET, release
 from tests.helm.tool import helm, needs_helm, refusal
@@ -20,11 +19,4 @@ def test_hold_ends_only_if_the_values_say_so(server: ApiServer) -> None:
     assert "would finish for good" in refusal(*release(server, "upgrade", "settings.log_level=debug"))
     assert is_held(server)
     assert "warren upgrade" not in helm(*release(server, "upgrade", "settings.hold_upgrade=false"))
-    assert not is_held(server)
-
-
-def test_image_of_the_last_release_does_not_get_the_setting(server: ApiServer) -> None:
-    """It would refuse to start."""
-    helm(*release(server, "install", HOLD))
-    helm(*release(server, "upgrade", f"image.tag={NEWEST}"), "--reuse-values")
     assert not is_held(server)

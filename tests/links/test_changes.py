@@ -3,15 +3,12 @@
 import pytest
 
 from node.broker.metadata.records import LinkAction
-from node.broker.version import Behaviour
-from node.errors import PreconditionFailed
 from node.links.manager import LinkManager, ManagerOptions
 from node.links.spec import LinkParameter
 from node.management.links import LinkChanges
 from node.management.view.node import NodeView
-from tests.links.managed import NAMES, Site, numbered, value_of
+from tests.links.managed import NAMES, Site, numbered
 from tests.links.mqtt.sites import Device, Sites, change, topic
-from tests.node.single_node import SingleNode
 
 TAP = {"src_uri": "amqp://there", "src_queue": None, "src_exchange": "amq.topic", "src_exchange_key": "a"}
 STUCK = {"dest_uri": "amqp://nowhere"}
@@ -172,16 +169,6 @@ def test_a_former_source_can_be_given_up(site, is_link_kept):
     else:
         site.delete()
     assert (buffers(site), len(list(site.manager.rows()))) == ([], is_link_kept)
-
-
-def test_during_an_upgrade_only_a_change_that_needs_a_memo_is_refused():
-    node = SingleNode(Behaviour.RELEASE_1_2)
-    links = LinkChanges(NodeView(node.core), None)
-    for value in (value_of(**TAP), value_of(**TAP | STUCK)):
-        node.core.submit(0, links.set(NAMES, value)(0))
-        node.turn()
-    with pytest.raises(PreconditionFailed, match="when the upgrade has ended"):
-        links.set(NAMES, value_of(**TAP | {"src_exchange_key": "b"}))
 
 
 @pytest.mark.parametrize("direction", ["in", "out"])

@@ -7,10 +7,11 @@ from typing import Any
 
 import pytest
 
+from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST
 from node.errors import PreconditionFailed
 from node.management.administration import Administration
 from node.management.interfaces import Caller, UnansweredError
@@ -18,12 +19,12 @@ from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.access.token_scopes import Identity
 from node.session.topology.queue_creation import create_command
+from tests.compatibility.new_arguments import pretend_is_new
 from tests.node.parts import context_of, directory_of, groups_of, host_of
 from tests.node.single_node import SHARD, SingleNode
 
 TIMEOUT_MS = 10_000
 DEDUP_BY_ID = {"x-dedup-by": "id"}
-"""Release 1.2 does not know it."""
 ADMIN = Caller("admin", ("administrator",))
 
 
@@ -111,22 +112,24 @@ def test_change_without_a_quorum_times_out() -> None:
         )
 
 
-def test_new_argument_is_refused_while_nodes_run_the_last_release() -> None:
-    alone = SingleNode(Behaviour.RELEASE_1_2)
+def test_new_argument_is_refused_while_nodes_run_the_last_release(monkeypatch) -> None:
+    pretend_is_new(monkeypatch, "x-dedup-by")
+    alone = SingleNode(FLOOR)
     alone.declare("jobs")
     administration = Administration(alone.core, alone.turn)
     with pytest.raises(PreconditionFailed, match="newest release"):
         asyncio.run(administration.change_queue(ADMIN, "/", "jobs", DEDUP_BY_ID))
 
 
-def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
+def test_request_waits_for_the_behaviour_version_of_a_new_cluster(monkeypatch) -> None:
     """All of them run this release, but the cluster has not come to its version yet."""
+    pretend_is_new(monkeypatch, "x-dedup-by")
     alone = SingleNode(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
     groups = groups_of(alone.core).values()
     for group in groups:
-        group.machine.version = Behaviour.RELEASE_1_2
+        group.machine.version = FLOOR
 
     async def change() -> None:
         administration = Administration(alone.core, alone.turn)

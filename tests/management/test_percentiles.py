@@ -1,6 +1,5 @@
 """A percentile is within a tenth of the truth and never above the maximum, and the metrics' buckets stay exact."""
 
-import json
 import math
 import random
 from bisect import bisect_left
@@ -8,12 +7,8 @@ from bisect import bisect_left
 import pytest
 
 from node.cli.latency import format_latency
-from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.local import Traffic
-from node.management.stats.percentiles import PERCENTILES, add_latencies, estimate_fine, show_latencies
-from node.protocols.amqp091.wire import methods as m
+from node.management.stats.percentiles import PERCENTILES, add_latencies, show_latencies
 from node.session.monitoring.latencies import (
-    AT_CONSUMER,
     BOUNDS_MS,
     FINE_BOUNDS_MS,
     PERIOD_MS,
@@ -22,7 +17,6 @@ from node.session.monitoring.latencies import (
     Recent,
     pack_times,
 )
-from tests.management.api.client import ApiDriver
 from tests.management.time_units import UNITS_MS
 
 
@@ -74,30 +68,6 @@ def test_coarse_buckets_count_all_times_since_the_start() -> None:
     for wait_ms in (more := random_times(rng)):
         own.add_waits(pack_times(wait_ms, 1), 99 * PERIOD_MS)
     assert own.numbers == whole.numbers == coarse_half(waits + more) + coarse_half([*holds, 10**13])
-
-
-def test_times_from_a_node_of_1_2_0_never_exceed_the_longest() -> None:
-    rng = random.Random(3)
-    for times in ([11_000] * 200, *[random_times(rng) for _ in range(100)]):
-        traffic = ClusterTraffic()
-        traffic.merge([["latencies", 1, coarse_half(times) + coarse_half([])]])
-        shown = show_latencies(traffic.latencies(1))
-        assert (shown["time_in_queue"]["count"], shown["time_at_consumer"]) == (len(times), None)
-        assert shown["time_in_queue"]["p99_ms"] <= max(times)
-    equal = estimate_fine(coarse_half([11_000] * 200) + coarse_half([]))
-    assert show_latencies(equal)["time_in_queue"]["p50_ms"] == 11_000
-
-
-def test_node_of_1_2_0_gets_the_coarse_buckets_that_it_knows() -> None:
-    api = ApiDriver()
-    client = api.connect()
-    client.send(1, m.QueueDeclare(queue="q", durable=True))
-    client.publish("q", b"job")
-    api.alone.wait(3)
-    client.send(1, m.BasicConsume(queue="q", no_ack=True))
-    rows = json.loads(json.dumps(list(filter(None, api.here._traffic_rows(Traffic())))))
-    (numbers,) = [value for kind, _, value in rows if "latencies" in kind]
-    assert (numbers[:AT_CONSUMER], numbers[AT_CONSUMER:]) == (coarse_half([150]), coarse_half([]))
 
 
 @pytest.mark.parametrize("time_ms", [0, 999, 1_000, 2_600, 119_999, 179_000, 10_700_000, 259_000_000, 10**11])

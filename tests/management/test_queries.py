@@ -28,12 +28,18 @@ SEARCH: dict[str, Any] = {
     "body": [4, 5],
 }
 RELEASED: list[tuple[Query, dict[str, Any]]] = [
-    (local.Clients("connections"), {"about": "connections"}),
-    (local.Clients("channels", "c"), {"about": "channels", "connection": "c"}),
-    (local.Clients("consumers", queue=["/", "q"]), {"about": "consumers", "queue": ["/", "q"]}),
-    (local.FirstConnections(9, "", None), {"about": "connections", "first": 9, "text": "", "user": None}),
-    (local.CloseConnection("c", ""), {"close": "c", "reason": ""}),
-    (local.CloseUserConnections("u", "r"), {"close user": "u", "reason": "r"}),
+    (local.Clients("connections"), {"about": "clients", "kind": "connections"}),
+    (local.Clients("channels", "c"), {"about": "clients", "kind": "channels", "connection": "c"}),
+    (
+        local.Clients("consumers", queue=["/", "q"]),
+        {"about": "clients", "kind": "consumers", "queue": ["/", "q"]},
+    ),
+    (
+        local.FirstConnections(9, "", None),
+        {"about": "first connections", "first": 9, "text": "", "user": None},
+    ),
+    (local.CloseConnection("c", ""), {"about": "close", "name": "c", "reason": ""}),
+    (local.CloseUserConnections("u", "r"), {"about": "close user", "name": "u", "reason": "r"}),
     (local.Traffic(), {"about": "traffic"}),
     (local.Traffic([]), {"about": "traffic", "queues": []}),
     (local.OwnSamples([["queue", 7]], [5]), {"about": "samples", "keys": [["queue", 7]], "times": [5]}),
@@ -49,13 +55,16 @@ RELEASED: list[tuple[Query, dict[str, Any]]] = [
     (mqtt.SessionFilters([["c", 1, 2]]), {"about": "mqtt filters", "sessions": [["c", 1, 2]]}),
     (CopiedBytes(), {"about": "copied"}),
     (LogSizes([1]), {"about": "sizes", "shards": [1]}),
-    (Scrape("queues", None, []), {"scrape": {"endpoint": "queues", "vhosts": None, "families": []}}),
-    (RecoveryProgress(), {"recovery": {"progress": True}}),
-    (QueuesInGroups([1]), {"recovery": {"queues_in": [1]}}),
-    (RecoveryStep("r", [1], [[1, 2]]), {"recovery": {"roster": "r", "hold": [1], "create": [[1, 2]]}}),
+    (Scrape("queues", None, []), {"about": "scrape", "endpoint": "queues", "vhosts": None, "families": []}),
+    (RecoveryProgress(), {"about": "recovery progress"}),
+    (QueuesInGroups([1]), {"about": "queues in", "groups": [1]}),
+    (
+        RecoveryStep("r", [1], [[1, 2]]),
+        {"about": "recovery step", "roster": "r", "pause": [1], "create": [[1, 2]]},
+    ),
     (
         RecoveryStep("r", force=[[1]], keepers=[[2]]),
-        {"recovery": {"roster": "r", "force": [[1]], "keepers": [[2]]}},
+        {"about": "recovery step", "roster": "r", "force": [[1]], "keepers": [[2]]},
     ),
 ]
 

@@ -72,7 +72,8 @@ export interface Status {
   shards: Shard[];
   /** Risks in how the cluster is set up. */
   warnings: { name: string; text: string }[];
-  upgrade: Upgrade;
+  /** null: the node is no member yet. */
+  upgrade: Upgrade | null;
 }
 
 /** The lists but `cures` have the names of nodes. All are empty when no upgrade is under way. */

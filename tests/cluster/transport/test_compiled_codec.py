@@ -38,7 +38,7 @@ DATA = st.one_of(st.binary(max_size=8), st.sampled_from([127, 128, 20_000]).map(
 ENDS = (st.just(1), st.just(2))
 ENTRIES = st.lists(st.builds(Entry, U64, U64, U32, U64, DATA), max_size=5).map(tuple)
 APPENDS = st.builds(rpc.AppendEntries, *ENDS, U64, U64, U64, U64, ENTRIES, FLAG, U64)
-REPLIES = st.builds(rpc.AppendReply, *ENDS, U64, U64, FLAG, U64, U64, FLAG, FLAG, FLAG)
+REPLIES = st.builds(rpc.AppendReply, *ENDS, U64, U64, FLAG, U64, U64, FLAG, FLAG)
 READS = st.builds(rpc.Heartbeat, *ENDS, U64, U64, U64) | st.builds(rpc.ReadIndexReply, *ENDS, U64, U64, U64)
 NODES = st.lists(U32, max_size=3).map(tuple)
 HEALTH = st.integers(0, sum(Health)).map(Health)

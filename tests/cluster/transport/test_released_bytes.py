@@ -12,7 +12,9 @@ from cluster.replication.envelope import (
     Freeze,
     Health,
     HealthReport,
+    MemoryReport,
     PeerMessage,
+    QueueHolds,
     RecordsReply,
     RecordsRequest,
     RelayFrame,
@@ -30,8 +32,6 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 from cluster.transport.codec import from_bytes, to_bytes
-from cluster.transport.legacy import notes
-from cluster.transport.send_queue import NOTE_TYPES
 from cluster.types import Configuration, Entry, SnapshotMeta
 from node.relay import payload
 
@@ -86,26 +86,34 @@ FRAMES: dict[str, PeerMessage] = {
     "12105a0e6a0c0804100518062007280830011a056672616d65": (
         RelayFrame(4, 5, 6, 7, 8, is_over=True, payload=b"frame")
     ),
-    "12065a04720208041a2c0000000500000000000000010000000000000005000000000000000600000000000000070000000000000008": (
+    "120f5a0d9a010a080412060a0405060708": (
         RecordsRequest(4, ((5, 6, 7, 8),))
     ),
-    "12065a04720208041a2c0000000500000000000000020000000000000005000000000000000600000000000000070000000000000008": (
+    "120d5a0ba2010808041204050607081a0400000000": (
         RecordsReply(4, (5, 6, 7, 8), payload.pack(()))
     ),
-    "12065a04720208041a2b0000000100000000000000020000000000000005000000060000000700000008000000077265636f726473": (
+    "12075a05a2010208041a23000000000000000000000005000000060000000700000008000000077265636f726473": (
         RecordsReply(4, (), payload.pack((), [(payload.Span(5, 6, 7, 8), memoryview(b"records"), 0, False)]))
     ),
-    "12065a04720208041a2c0000000500000000000000030000000000000005000000000000000600000000000000070000000000000001": (
+    "120f5a0daa010a080412060a0405060701": (
         Flows(4, ((5, 6, 7, True),))
     ),
-    "12065a04720208041a140000000200000000000000040000000000000005": (
+    "120a5a08b201050804120105": (
         FlowSubscription(4, (5,))
     ),
-    "12045a0272001a2c0000000500000000000000060000000000000009000000000000000400000000000000050000000000000006": (
+    "120e5a0cc20109080912050a03040506": (
         UsageReport(9, ((4, 5, 6),))
     ),
+    "12115a0fba010c080412080a0473686f701009": (
+        StoredBytes(4, {"shop": 9})
+    ),
+    "12095a07ca010408041005": (
+        MemoryReport(4, 5)
+    ),
+    "120d5a0b820208080110021a020506": (
+        QueueHolds(1, 2, (5, 6))
+    ),
 }  # fmt: skip
-STORED_BYTES = "12065a04720208041a1c000000030000000000000005542c46701c3c37060000000000000009"
 
 
 def encoded(message: PeerMessage) -> str:
@@ -120,25 +128,6 @@ def decoded(frame: str) -> list[PeerMessage]:
     ("frame", "message"), FRAMES.items(), ids=[type(each).__name__ for each in FRAMES.values()]
 )
 def test_message_has_the_bytes_of_the_release(frame: str, message: PeerMessage) -> None:
-    assert encoded(message) == frame or type(message) in NOTE_TYPES
+    assert encoded(message) == frame
     assert decoded(encoded(message)) == [message]
     assert [(type(each), each) for each in decoded(frame)] == [(type(message), message)]
-
-
-def test_stored_bytes_are_found_by_the_name_of_their_vhost() -> None:
-    (stored,) = decoded(STORED_BYTES)
-    assert isinstance(stored, StoredBytes)
-    assert (stored.group, stored.by_vhost["shop"], stored.by_vhost["other"]) == (4, 9, 0)
-
-
-@pytest.mark.parametrize(
-    "note", [b"", payload.pack([]), payload.pack([1, 5, 18]), payload.pack([6]), payload.pack([7, 1])[:-1]]
-)
-def test_malformed_note_is_refused(note: bytes) -> None:
-    with pytest.raises(ValueError, match=r"malformed note"):
-        notes.decode(1, note)
-
-
-def test_note_of_a_newer_release_is_skipped() -> None:
-    subscription = next(frame for frame, each in FRAMES.items() if type(each) is FlowSubscription)
-    assert decoded(subscription.replace(f"{4:016x}", f"{99:016x}")) == []

@@ -6,9 +6,10 @@ from random import Random
 from typing import Any
 
 from cluster.replication.group import Group
+from cluster.replication.version import FLOOR
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.version import NEWEST, Behaviour
+from node.broker.version import NEWEST
 from node.config.settings import Config, load
 from node.core import NodeCore
 from node.protocols.mqtt.session import service
@@ -98,7 +99,7 @@ class LateCluster(SimCluster):
         nodes = rng.choices((1, 2, 3), (90, 6, 4))[0]
         if nodes == 1:
             limits.election_ticks, limits.heartbeat_ticks = 3, 1
-        version = rng.choices((NEWEST, Behaviour.RELEASE_1_2), (90, 10))[0]
+        version = rng.choices((NEWEST, FLOOR), (90, 10))[0]
         replicas = rng.choice((1, nodes, nodes))
         super().__init__(
             seed, nodes, SHARDS, limits, is_upgraded=True, old_version=version, replicas=replicas

@@ -12,11 +12,12 @@ from node.broker.events import NOT_A_DESTINATION_TEXT
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import Scope
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST
 from node.management.definitions.definitions import FOREIGN_HASHES_TEXT
 from node.management.definitions.export_notes import REFUSED_TEXT
 from node.management.definitions.topology import BindingSection, QueueSection
 from tests.broker.metadata.driver import MetadataDriver
+from tests.compatibility.new_arguments import pretend_is_new
 from tests.management.api.client import ApiDriver
 from tests.management.api.definitions import ANNA, BINDING, EXCHANGE, OPERATOR, POLICY, QUEUE, SHA256
 
@@ -353,7 +354,8 @@ def test_import_adds_no_queue_while_memory_is_low(api: ApiDriver) -> None:
     assert api("POST", "definitions", {"policies": [POLICY]}).status == 204
 
 
-def test_a_queue_also_needs_the_version_of_its_live_changes() -> None:
+def test_a_queue_also_needs_the_version_of_its_live_changes(monkeypatch) -> None:
+    pretend_is_new(monkeypatch, "x-dedup-by")
     section, queue = QueueSection(lambda _vhost, _name: 1), {**QUEUE, "arguments": {"x-dedup-window": "1min"}}
     changed = {**queue, "warren_changed_arguments": {"x-dedup-by": "id"}}
-    assert section.min_version(queue) < section.min_version(changed) == Behaviour.RELEASE_1_3
+    assert section.min_version(queue) < section.min_version(changed) == NEWEST

@@ -9,10 +9,11 @@ from typing import Any
 import pytest
 
 from node.broker.metadata.accounts.passwords import verify_password
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST
 from node.cli.http_client import RequestError
 from node.management.api.request_body import PARTS_MAX
 from node.management.definitions.definitions import Definitions
+from tests.compatibility.new_arguments import pretend_is_new
 from tests.management.api.client import ApiDriver
 from tests.management.api.definitions import (
     ANNA,
@@ -202,19 +203,16 @@ LONG_LIST = "^(.*order.*|.*payment.*|.*invoice.*|.*user.*|.*audit.*|.*email.*|.*
     [
         (queue(x_dedup_window="1min"), False),
         (queue(x_dedup_window="1min", x_dedup_by="id"), True),
-        ({"policies": [{"vhost": "/", "name": "p", "pattern": "", "definition": {"dedup-by": "id"}}]}, True),
-        ({"users": [{"name": "u", "limits": {"max-publish-rate": "100/min"}}]}, False),
-        ({"permissions": [GUEST | {"configure": "", "write": "", "read": LONG_LIST}]}, True),
-        ({"permissions": [GUEST | {"configure": "", "write": "", "read": "^(.*a.*|.*b.*)$"}]}, False),
-        ({"topic_permissions": [GUEST | {"exchange": "amq.topic", "write": LONG_LIST, "read": ""}]}, True),
-        ({"policies": [POLICY | {"pattern": LONG_LIST}]}, False),
-        ({"policies": [POLICY | {"definition": {"federation-upstream-pattern": LONG_LIST}}]}, True),
+        ({"policies": [POLICY | {"definition": {"dedup-by": "id"}}]}, True),
     ],
 )
-def test_a_plan_knows_what_release_1_2_would_misread(api: ApiDriver, wanted: Any, is_new: bool) -> None:
+def test_a_plan_knows_what_the_last_release_would_misread(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch, wanted: Any, is_new: bool
+) -> None:
     """Such an import waits for the end of a rolling upgrade."""
+    pretend_is_new(monkeypatch, "x-dedup-by")
     plan = asyncio.run(Definitions(api.view, api.core.place).plan(wanted))
-    assert (asyncio.run(plan.version()) > Behaviour.RELEASE_1_2) == is_new
+    assert (asyncio.run(plan.version()) == NEWEST) == is_new
 
 
 def test_what_is_left_out_on_purpose_does_not_fail_the_command(

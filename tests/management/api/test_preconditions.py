@@ -9,12 +9,10 @@ from typing import Any, NamedTuple
 import pytest
 
 from node.broker.metadata.conditions import Kind, Subject
-from node.broker.version import Behaviour
-from node.limits import REQUEST_TIMEOUT_MS
 from tests.broker.metadata.checkpoints import restored
 from tests.management.api.client import ApiDriver, Response
 from tests.management.api.resources.topology.moves import add_user
-from tests.management.api.simulated import SimulatedApi, SimulatedLoop, apis_of
+from tests.management.api.simulated import SimulatedLoop, apis_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import wait
 
@@ -214,30 +212,3 @@ def test_one_of_two_nodes_wins(case: Case) -> None:
     assert _race(cluster, (2, 3), case._replace(change={}), IS_NEW) == [201, 412]
     case.put(apis_of(cluster)[1], {}, description="third", priority=3)
     assert _race(cluster, (2, 3), case, as_read(apis_of(cluster)[1], case.path)) == [204, 412]
-
-
-def test_node_decides_by_itself_while_others_run_release_1_2() -> None:
-    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
-    wait(cluster, 6_000)
-    add_user(cluster, "guest", "administrator")
-    apis, case = apis_of(cluster), CHANGEABLE[4]
-    assert case.put(apis[1], IS_NEW).status == 201
-    assert conflict_of(case.put(apis[2], IS_NEW))
-    assert apis[1].core.metadata.version == Behaviour.RELEASE_1_2
-
-
-def test_change_does_not_wait_for_a_node_of_release_1_2_that_is_down() -> None:
-    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
-    wait(cluster, 6_000)
-    add_user(cluster, "guest", "administrator")
-    for node in (1, 2):
-        cluster.crash(node)
-        cluster.world.start(node)
-        wait(cluster, 6_000)
-    cluster.crash(3)
-    wait(cluster, 6_000)
-    api, case, began_ms = SimulatedApi(cluster, 1, {}), CHANGEABLE[4], cluster.world.now_ms
-    assert case.put(api, IS_NEW).status == 201
-    assert conflict_of(case.put(api, IS_NEW))
-    assert cluster.world.now_ms - began_ms < REQUEST_TIMEOUT_MS
-    assert api.core.metadata.version == Behaviour.RELEASE_1_2

@@ -11,7 +11,6 @@ import pytest
 
 from cluster.membership import roster_changes
 from node.broker.metadata import changes
-from node.broker.version import Capability
 from node.management.api.resources.messages import remote_search, search
 from node.management.stats import queue_reader
 from node.system import cooperative
@@ -309,12 +308,11 @@ def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.Monke
 def test_search_of_a_queue_has_only_the_filters_that_are_set(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Release 1.2 fails on one that it does not know, and needs the first four."""
-    monkeypatch.setattr(Capability, "COMPLETE_SELECTIONS", cluster.far.view.metadata.version + 1)
+    """The last release fails on one that it does not know, and needs the first four."""
     sent: list[Any] = []
     ask = cluster.far.node.queries.ask
     monkeypatch.setattr(
         cluster.far.node.queries, "ask", lambda node, query: sent.append(query) or ask(node, query)
     )
     assert cluster.far("GET", f"{QUEUE}/messages?state=ready&count=1&position=2").status == 200
-    assert sent[0].filters.keys() == {"states", "header", "text", "names", "position"}
+    assert sent[-1].filters.keys() == {"states", "header", "text", "names", "position", "end", "now_ms"}

@@ -7,7 +7,6 @@ import pytest
 from node.broker.queues import commands
 from node.broker.queues.state import waiting_letters
 from node.broker.queues.state.waiting_letters import Obstacle
-from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from node.session.forwarding import dead_letter_retries
 from node.session.forwarding.dead_letter_routing import DeadLetterRouter
@@ -258,11 +257,3 @@ def test_work_does_not_grow_with_the_letters_that_wait(key: str, monkeypatch: py
         return len(routed), scene.broker.submitted - submitted
 
     assert work_with(2000) == work_with(5)
-
-
-def test_default_drops_as_before_while_older_nodes_run() -> None:
-    scene = Scene()
-    for machine in (scene.broker.metadata, *scene.broker.machines.values()):
-        machine.version = Behaviour.RELEASE_1_2
-    scene.reject(FAR, b"dropped")
-    assert scene.fates() == {"unroutable": 1}

@@ -2,10 +2,12 @@
 
 import pytest
 
+from node.broker.queues import commands
 from node.broker.queues.fanout.enqueue import QUEUES_MIN
 from node.broker.version import NEWEST, Behaviour
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
+from node.session.publishing import digests
 from tests.links.pair import Broker, Network
 from tests.node.single_node import SingleNode
 
@@ -25,6 +27,15 @@ def old_broker(monkeypatch) -> Broker:
     with monkeypatch.context() as patch:
         patch.setattr(SingleNode, "start", lambda node, _: start(node, Behaviour.RELEASE_1_2))
         return Network().broker("here")
+
+
+def send_ids_of_release_1_2(monkeypatch) -> None:
+    """Let the commands have the former ids, and no digests."""
+    enqueue_with = commands.enqueue_with
+    monkeypatch.setattr(digests, "pack_digests", lambda _content, former_id, _bare_id: former_id)
+    monkeypatch.setattr(
+        commands, "enqueue_with", lambda *each: enqueue_with(*each[:-1], each[-1]._replace(has_digests=False))
+    )
 
 
 def bind(broker, *names, **arguments):
@@ -108,7 +119,8 @@ def test_a_retry_with_its_stamp_is_stored_also_where_the_id_alone_counts(broker)
 
 @pytest.mark.parametrize("count", [1, QUEUES_MIN], ids=["one queue", "fanout"])
 @pytest.mark.parametrize("arguments", [{}, BY_ID], ids=str)
-def test_ids_from_before_the_upgrade_stop_their_resends(old_broker, arguments, count):
+def test_ids_from_before_the_upgrade_stop_their_resends(old_broker, monkeypatch, arguments, count):
+    send_ids_of_release_1_2(monkeypatch)
     broker, names = old_broker, [f"q{number}" for number in range(count)]
     bind(broker, *names, **arguments)
     publish(broker.client())
@@ -116,6 +128,7 @@ def test_ids_from_before_the_upgrade_stop_their_resends(old_broker, arguments, c
     retries = [delivered[0].properties.headers, {"task": "build", "retries": 1}]
     for headers in retries:
         publish(broker.client(), headers=headers)
+    monkeypatch.undo()
     broker.start(NEWEST)
     assert broker.core.metadata.version == NEWEST
     for headers in ({}, *retries):

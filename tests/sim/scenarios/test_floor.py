@@ -104,7 +104,7 @@ def test_commands_wait_while_a_leader_of_the_last_release_keeps_a_group_below_th
     assert (core.metadata.version, core.lease.is_valid) == (Behaviour.RELEASE_1_1, False)
     assert not ("v" in core.metadata.vhosts.names() or leader.shards[1].has_queue(UID))
     assert handles_of(core)[1].pipeline.applied == 1
-    assert "waits for a leader of 1.2" in NodeView(core).health.unready_reason()
+    assert "waits for a leader of 1.3" in NodeView(core).health.unready_reason()
     cluster.world.start(5)
     until(cluster, lambda: leader.shards[1].has_queue(UID) and "v" in core.metadata.vhosts.names())
     until(cluster, lambda: core.lease.is_valid)

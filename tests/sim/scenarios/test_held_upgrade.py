@@ -78,15 +78,10 @@ def test_shards_follow_the_metadata_although_all_nodes_restart_with_the_hold_and
     assert len(consume(cluster, 2, "q")) == 5
 
 
-@pytest.mark.parametrize("is_finished", [False, True])
-def test_snapshot_is_staged_only_when_there_is_no_way_back(
-    monkeypatch: pytest.MonkeyPatch, is_finished: bool
-) -> None:
+def test_large_snapshot_is_staged_while_the_upgrade_is_held(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checkpoint, "SMALL_STATE_BYTES_MAX", 0)
     cluster, installs = held({1, 2, 3}), []
     declare(cluster, client := client_of(cluster, 1), "q", durable=True)
-    if is_finished:
-        finish(cluster)
     assert publish(cluster, client, "q", 5) == [True] * 5
     cluster.crash(3)
     cluster.resync(cluster.world.nodes[3])
@@ -101,7 +96,7 @@ def test_snapshot_is_staged_only_when_there_is_no_way_back(
     cluster.world.start(3)
     wait(cluster, 5_000)
     assert installs
-    assert any(each.install_staged for each in installs) == is_finished
+    assert any(each.install_staged for each in installs)
 
 
 def test_idle_cluster_is_finished_at_once() -> None:

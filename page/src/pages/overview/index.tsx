@@ -26,7 +26,7 @@ export function OverviewPage({ overview, alarms }: { overview: ClusterOverview |
       {status?.warnings.map(({ name, text }) => (
         <p key={name} class="standing-warning" role="note"><strong>{texts.warning}</strong> <NodeText text={text} /></p>
       ))}
-      {status && <UpgradeNote of={status.upgrade} />}
+      {status?.upgrade && <UpgradeNote of={status.upgrade} />}
       {overview.unreachable_shards && <p class="alarms" role="status">{t.value.shards.unreachable(overview.unreachable_shards.join(", "))}</p>}
       <Attention overview={overview} hasNoAlarms={alarms?.length === 0} />
       <dl class="numbers card">

@@ -4,7 +4,6 @@ import pytest
 
 from node.broker.metadata.mqtt.changes import FORMER_MESSAGES_MAX
 from node.broker.queues.commands import special_ids
-from node.broker.version import Behaviour
 from node.message.properties import BasicProperties
 from node.protocols.mqtt.session.service import MqttService
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -56,16 +55,11 @@ def test_limit_that_is_set_counts_for_qos_0_too(monkeypatch: pytest.MonkeyPatch)
 
 @filters
 @pytest.mark.parametrize(("stored", "expected"), [(FORMER_MESSAGES_MAX, -1), (1_000, 1_000)])
-def test_default_limit_of_release_1_2_ends_with_the_upgrade(
-    topic_filter: str, stored: int, expected: int
-) -> None:
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_1_2)
+def test_default_limit_of_release_1_2_is_lifted(topic_filter: str, stored: int, expected: int) -> None:
+    fleet = Fleet()
     fleet.cores[1].service(MqttService).queue_arguments = {"x-max-length": stored}
     leave_session(fleet, topic_filter)
     fleet.connect().publish("t", qos=1)
-    for node in (1, 2, 3):
-        assert limits(fleet) == {stored}
-        fleet.upgrade(node)
     fleet.wait(3_000)
     assert limits(fleet) == {expected}
     device = fleet.persistent("d")

@@ -4,7 +4,8 @@ from collections.abc import Callable
 
 import pytest
 
-from node.broker.version import Behaviour
+from node.broker.queues.mqtt import commands as mqtt_commands
+from node.broker.queues.mqtt.retained import UNDATED
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Device, Fleet
 
@@ -94,10 +95,13 @@ def test_will_replaces_what_another_has_written_while_its_client_was_there(fleet
     assert status(fleet) == [b"offline"]
 
 
-def test_will_replaces_a_message_from_before_the_upgrade() -> None:
-    fleet = Fleet(upgraded_from=Behaviour.RELEASE_1_2)
-    fleet.connect().publish("status", b"online", qos=1, retain=True)
-    for node in (1, 2, 3):
-        fleet.upgrade(node)
+def test_will_replaces_a_message_that_release_1_2_has_stored_without_a_date(monkeypatch) -> None:
+    fleet, store = Fleet(), mqtt_commands.store_retained
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            mqtt_commands, "store_retained", lambda *each, **named: store(*each, **named | {"date": UNDATED})
+        )
+        fleet.connect().publish("status", b"online", qos=1, retain=True)
+    assert status(fleet) == [b"online"]
     fleet.connect(will=OFFLINE).drop()
     assert status(fleet) == [b"offline"]

@@ -5,7 +5,6 @@ from typing import Any
 import pytest
 
 from node.broker.queues import commands
-from node.broker.version import Capability
 from node.management.api.resources.messages import search
 from node.message.field_types import Decimal
 from node.message.properties import BasicProperties
@@ -185,15 +184,6 @@ def test_browse_goes_on_when_its_next_message_is_removed(api: ApiDriver) -> None
     assert [each["payload"] for each in api("GET", f"{MESSAGES}?from={cursor}").json["messages"]] == NAMES[
         5::-1
     ]
-
-
-def test_cluster_before_release_1_3_gets_cursors_that_its_nodes_can_read(
-    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Capability, "COMPLETE_SELECTIONS", api.view.metadata.version + 1)
-    publish(api, *NAMES)
-    assert set(api("GET", f"{MESSAGES}?count=1&order=complete").json["next"]) <= set("0123456789.")
-    assert in_pages(api, "delete", {}) == {"deleted": 12}
 
 
 @pytest.mark.parametrize("action", ["delete", "move", "redrive", "reschedule"])

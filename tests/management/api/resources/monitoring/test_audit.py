@@ -33,7 +33,7 @@ def found(api: ApiDriver, query: str = "", field: str = "text") -> list[Any]:
     items, cursor = [], ""
     while cursor is not None:
         page = api("GET", f"audit?{query}&cursor={cursor}").json
-        assert page["is_complete"] and page["is_recording"]
+        assert page["is_complete"]
         items, cursor = items + [each[field] for each in page["items"]], page["next"]
     return items
 
