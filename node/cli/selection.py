@@ -168,6 +168,6 @@ def change_selection(
             response = (
                 api.preview("POST", *path, body=body) if options.dry_run else api.post(*path, body=body)
             )
-            cursor = body["from"] = response.pop("next")
+            body["from"] = response.pop("next")
             totals.update(response)
             progress.update(f"page {pages:,}: {totals[done]:,} {'found' if options.dry_run else done}")

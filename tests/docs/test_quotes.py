@@ -14,7 +14,7 @@ QUOTES = {
         "does not answer",
         "has another cluster_secret",
         "fails at TLS",
-        "runs a Warren older than 1.2",
+        "runs a Warren older than 1.3",
         "could not reach it at",
         "is no member any more",
     ],

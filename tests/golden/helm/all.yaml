@@ -5,10 +5,10 @@ kind: NetworkPolicy
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -73,10 +73,10 @@ kind: PodDisruptionBudget
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -92,10 +92,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 automountServiceAccountToken: false
@@ -106,10 +106,10 @@ kind: ServiceAccount
 metadata:
   name: broker
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 automountServiceAccountToken: false
@@ -120,10 +120,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 data:
@@ -140,10 +140,10 @@ kind: Role
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 rules:
@@ -157,10 +157,10 @@ kind: Role
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 rules:
@@ -184,10 +184,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 roleRef:
@@ -205,10 +205,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 roleRef:
@@ -228,10 +228,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -297,10 +297,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -361,10 +361,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -390,10 +390,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-1.3.0
+        helm.sh/chart: warren-1.4.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "1.3.0"
+        app.kubernetes.io/version: "1.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
         team: mq
       annotations:
@@ -418,7 +418,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: zone
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -509,7 +509,7 @@ spec:
               mountPath: /var/run/kubernetes
               readOnly: true
         - name: restore
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -684,7 +684,7 @@ spec:
               mountPath: /backup
       containers:
         - name: warren
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -987,7 +987,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Each change of the StatefulSet gets a new Job.
-  name: shop-warren-rollout-3adf636b
+  name: shop-warren-rollout-872b30ee
   labels:
     app.kubernetes.io/component: rollout
     app.kubernetes.io/instance: shop
@@ -1016,7 +1016,7 @@ spec:
       serviceAccountName: shop-warren-rollout
       containers:
         - name: rollout
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1221,10 +1221,10 @@ kind: CronJob
 metadata:
   name: shop-warren-backup
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1261,7 +1261,7 @@ spec:
           serviceAccountName: broker
           containers:
             - name: backup
-              image: "warren:1.3.0"
+              image: "warren:1.4.0.dev0"
               imagePullPolicy: IfNotPresent
               securityContext:
                 allowPrivilegeEscalation: false
@@ -1318,10 +1318,10 @@ kind: Ingress
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
   annotations:
@@ -1351,10 +1351,10 @@ kind: Certificate
 metadata:
   name: shop-warren-tls
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1384,10 +1384,10 @@ kind: HTTPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1409,10 +1409,10 @@ kind: PrometheusRule
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1652,10 +1652,10 @@ kind: ServiceMonitor
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
     release: prometheus
@@ -1675,10 +1675,10 @@ kind: TCPRoute
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
     team: mq
 spec:
@@ -1716,7 +1716,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:1.3.0"
+      image: "warren:1.4.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
@@ -1794,7 +1794,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: scale
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -5,10 +5,10 @@ kind: PodDisruptionBudget
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   maxUnavailable: 1
@@ -23,10 +23,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -48,10 +48,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -61,10 +61,10 @@ kind: Secret
 metadata:
   name: shop-warren-auth
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   # Without it, a new installation would make a password that the data on the old volumes does not know.
   annotations:
@@ -80,10 +80,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -101,10 +101,10 @@ kind: Role
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [discovery.k8s.io]
@@ -117,10 +117,10 @@ kind: Role
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [apps]
@@ -162,10 +162,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -182,10 +182,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -223,10 +223,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -255,10 +255,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -279,10 +279,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: shop-warren-nodes
@@ -307,10 +307,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-1.3.0
+        helm.sh/chart: warren-1.4.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "1.3.0"
+        app.kubernetes.io/version: "1.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: warren
@@ -333,7 +333,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: zone
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -425,7 +425,7 @@ spec:
               readOnly: true
       containers:
         - name: warren
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -614,7 +614,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Each change of the StatefulSet gets a new Job.
-  name: shop-warren-rollout-455753db
+  name: shop-warren-rollout-2d8a5f62
   labels:
     app.kubernetes.io/component: rollout
     app.kubernetes.io/instance: shop
@@ -639,7 +639,7 @@ spec:
       serviceAccountName: shop-warren-rollout
       containers:
         - name: rollout
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -843,7 +843,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes cannot change the pod of a Job, so another pod needs another name.
-  name: shop-warren-secrets-a6407a1f
+  name: shop-warren-secrets-a577a362
   labels:
     app.kubernetes.io/component: secrets
     app.kubernetes.io/instance: shop
@@ -870,7 +870,7 @@ spec:
       serviceAccountName: shop-warren-secrets
       containers:
         - name: secrets
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1014,7 +1014,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:1.3.0"
+      image: "warren:1.4.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
@@ -1088,7 +1088,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: scale
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

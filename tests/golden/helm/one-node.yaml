@@ -5,10 +5,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -30,10 +30,10 @@ kind: ServiceAccount
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -43,10 +43,10 @@ kind: Secret
 metadata:
   name: shop-warren-auth
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   # Without it, a new installation would make a password that the data on the old volumes does not know.
   annotations:
@@ -62,10 +62,10 @@ kind: ConfigMap
 metadata:
   name: shop-warren-formation
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/resource-policy: keep
@@ -83,10 +83,10 @@ kind: Role
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [discovery.k8s.io]
@@ -99,10 +99,10 @@ kind: Role
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [apps]
@@ -142,10 +142,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-zone
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -162,10 +162,10 @@ kind: RoleBinding
 metadata:
   name: shop-warren-rollout
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -203,10 +203,10 @@ kind: Service
 metadata:
   name: shop-warren-nodes
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -235,10 +235,10 @@ kind: Service
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -259,10 +259,10 @@ kind: StatefulSet
 metadata:
   name: shop-warren
   labels:
-    helm.sh/chart: warren-1.3.0
+    helm.sh/chart: warren-1.4.0-dev.0
     app.kubernetes.io/name: warren
     app.kubernetes.io/instance: shop
-    app.kubernetes.io/version: "1.3.0"
+    app.kubernetes.io/version: "1.4.0.dev0"
     app.kubernetes.io/managed-by: Helm
 spec:
   serviceName: shop-warren-nodes
@@ -287,10 +287,10 @@ spec:
   template:
     metadata:
       labels:
-        helm.sh/chart: warren-1.3.0
+        helm.sh/chart: warren-1.4.0-dev.0
         app.kubernetes.io/name: warren
         app.kubernetes.io/instance: shop
-        app.kubernetes.io/version: "1.3.0"
+        app.kubernetes.io/version: "1.4.0.dev0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: warren
@@ -313,7 +313,7 @@ spec:
           type: RuntimeDefault
       initContainers:
         - name: zone
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -405,7 +405,7 @@ spec:
               readOnly: true
       containers:
         - name: warren
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -576,7 +576,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Each change of the StatefulSet gets a new Job.
-  name: shop-warren-rollout-3d939c7f
+  name: shop-warren-rollout-32a0e53c
   labels:
     app.kubernetes.io/component: rollout
     app.kubernetes.io/instance: shop
@@ -601,7 +601,7 @@ spec:
       serviceAccountName: shop-warren-rollout
       containers:
         - name: rollout
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -805,7 +805,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes cannot change the pod of a Job, so another pod needs another name.
-  name: shop-warren-secrets-a6407a1f
+  name: shop-warren-secrets-a577a362
   labels:
     app.kubernetes.io/component: secrets
     app.kubernetes.io/instance: shop
@@ -832,7 +832,7 @@ spec:
       serviceAccountName: shop-warren-secrets
       containers:
         - name: secrets
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -976,7 +976,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: message
-      image: "warren:1.3.0"
+      image: "warren:1.4.0.dev0"
       imagePullPolicy: IfNotPresent
       securityContext:
         allowPrivilegeEscalation: false
@@ -1050,7 +1050,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: scale
-          image: "warren:1.3.0"
+          image: "warren:1.4.0.dev0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
