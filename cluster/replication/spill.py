@@ -166,21 +166,17 @@ class SpilledEntries:
         """A key that the entries of one segment share, and which `rewrite` takes. 0: there is none."""
         return self._segments[place].first_index if (place := self._place_of(index)) >= 0 else 0
 
-    def rewrite(self, key: int, replacements: Mapping[int, Entry]) -> int:
-        """Write a segment anew, without its dead entries and with other data for some. Returns the bytes that it read.
-
-        Raises:
-            ReadPending: nothing has changed.
-        """
+    def rewrite(self, key: int, replacements: Mapping[int, Entry]) -> None:
+        """Write a segment anew, without its dead entries and with other data for some. Raises ReadPending."""
         place = self._place_of(key)
         if place < 0 or (old := self._segments[place]).first_index != key:
-            return 0
+            return
         bounds, start = old.bounds, old.bounds[0]
         old_heads = self.file.read(old.extent, 0, start)
         old_data = self.file.read(old.extent, start, bounds[-1])
         if len(old_heads) + len(old_data) < bounds[-1]:  # its readers may have more luck with single entries
             self._sparse.pop(old, None)
-            return bounds[-1]
+            return
         indexes, heads, data = list[int](), list[bytes](), list[bytes]()
         for at in compress(range(len(old.steps)), old.is_live):
             indexes.append(key + old.steps[at])
@@ -192,7 +188,6 @@ class SpilledEntries:
                 data.append(old_data[bounds[at] - start : bounds[at + 1] - start])
         self._segments[place] = self._write(indexes, heads, data)
         self._free(old)
-        return bounds[-1]
 
     def samples(self, count: int) -> Iterator[list[int]]:
         """The entries at about so many places, which are spread evenly over the disk space, segment by segment.

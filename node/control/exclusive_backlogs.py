@@ -20,6 +20,7 @@ from cluster.types import Entry
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.weights import weight_of
 from node.control.disk_shares import DiskShares, survey_disk_shares
+from node.control.spill_hollower import SpillHollower
 from node.session.control_loop import ControlLoop
 from node.session.flow_control.memory_guard import MemoryGuard
 
@@ -51,6 +52,7 @@ class ExclusiveBacklogs(ControlLoop):
         self._guard = guard
         self._clock = clock
         self._spilled = group.spilled = SpilledEntries(file)
+        self._hollower = SpillHollower(self._spilled, machine, clock)
         self._measured_bytes = 0  # `memory_bytes` when the node last measured its room
         self._wait_ends_ms: int | None = None  # set while the disk is behind
         self._sparse_segments: list[int] = []
@@ -109,14 +111,19 @@ class ExclusiveBacklogs(ControlLoop):
     def tick(self) -> bool:
         if self._wait_ends_ms is not None:
             self._review()
-        if self._sparse_segments:
-            self._compact()
-        return self._group.awaits_disk or bool(self._sparse_segments)
+        if not self._spilled.size_bytes or self._is_disk_behind:
+            return self._group.awaits_disk
+        self._compact()
+        has_freed = not self._group.is_mid_apply and self._hollower.step()
+        return has_freed or self._group.awaits_disk or self._spilled.has_sparse_segments
 
     @override
     def start_pass(self) -> None:
-        if self._spilled.has_sparse_segments:
+        if self._spilled.size_bytes:
             self._sparse_segments = self._spilled.age()
+            self._hollower.begin_round()
+        elif self._spilled.last_index:
+            self._hollower.forget()
         if self._failed_reads != self._spilled.failed_reads:
             self._failed_reads, self.failed_read_ms = self._spilled.failed_reads, self._clock.now_ms
 
@@ -161,10 +168,8 @@ class ExclusiveBacklogs(ControlLoop):
 
     def _compact(self) -> None:
         """Rewrite as many mostly dead segments as may be on their way to the disk."""
-        segments, left_bytes = self._sparse_segments, UNWRITTEN_SEGMENTS_MAX * SEGMENT_BYTES_MAX
-        for key in segments[:UNWRITTEN_SEGMENTS_MAX]:
-            if self._is_disk_behind or left_bytes <= 0:
-                return
-            with suppress(ReadPending):
-                left_bytes -= self._spilled.rewrite(key, {})
-                segments.remove(key)
+        for key in self._sparse_segments[:UNWRITTEN_SEGMENTS_MAX]:
+            if not self._is_disk_behind:
+                with suppress(ReadPending):
+                    self._spilled.rewrite(key, {})
+                    self._sparse_segments.remove(key)

@@ -227,6 +227,21 @@ def test_few_messages_of_a_stalled_queue_do_not_keep_the_space_of_a_deleted_one(
     assert numbers(slow) == list(range(FLOOD))
 
 
+def test_small_messages_do_not_keep_the_large_ones_of_their_entries_on_the_disk() -> None:
+    cluster = small_cluster()
+    slow, fast, client = subscriber(cluster, "slow"), subscriber(cluster, "fast"), client_of(cluster, 1)
+    for number in range(FLOOD):
+        client.amqp.publish(1, "", "slow", bytes([number]))
+        client.amqp.publish(1, "", "fast", BODY)
+        step(cluster, client, 20)
+    assert disk_bytes(cluster) > SHARE_BYTES
+    catch_up(cluster, [fast])
+    wait(cluster, 10_000)
+    assert disk_bytes(cluster) < len(BODY)
+    catch_up(cluster, [slow])
+    assert numbers(slow) == list(range(FLOOD))
+
+
 def test_survey_says_which_queues_keep_the_disk() -> None:
     cluster = small_cluster()
     for name, exchange in (("first", "amq.fanout"), ("second", "amq.fanout"), ("alone", "")):
