@@ -25,6 +25,8 @@ CHOICES = {
     "colour": ("red", "green", "blue"),
     "key": ("eu", "us"),
 }
+ROUTED_KEY = "eu"
+"""The dead letters with the other key find no queue, and wait."""
 
 
 @dataclass(eq=False)
@@ -44,6 +46,10 @@ class Message:
     @classmethod
     def draw(cls, chance, name, queue):
         return cls(name, **{field: chance.choice(values) for field, values in CHOICES.items()}, queue=queue)
+
+    def arrive_in(self, queue):
+        """A dead letter that has waited is a ready message in its next queue."""
+        self.queue, self.state = queue, "ready" if self.state == "waiting" else self.state
 
     @property
     def body(self):
@@ -73,7 +79,7 @@ class Filter:
         fields = chance.sample(sorted(CHOICES), chance.choice([0, 0, 1, 1, 2]))
         wanted = {field: chance.choice(CHOICES[field]) for field in fields}
         if chance.random() < 0.3:
-            wanted["state"] = chance.choice(["ready", "ready", "delayed"])
+            wanted["state"] = chance.choice(["ready", "ready", "delayed", "waiting"])
         return cls(wanted)
 
     @property

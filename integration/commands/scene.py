@@ -6,10 +6,11 @@ import re
 from contextlib import contextmanager
 from itertools import count
 from typing import NamedTuple
+from urllib.parse import quote
 
 import pika
 
-from integration.commands.model import HOUR_MS, KINDS, Message, name_in, names
+from integration.commands.model import HOUR_MS, KINDS, ROUTED_KEY, Message, name_in, names
 from integration.harness import READY_S_MAX, wait_for
 from node.cli.main import main
 
@@ -28,7 +29,7 @@ class Result(NamedTuple):
 
 
 class Scene:
-    """`jobs` has the given kind, and dead-letters to `dead`. `other` may have a length limit."""
+    """`jobs` has the given kind, and dead-letters to `dead`, but only by `ROUTED_KEY`. `other` may have a length limit."""
 
     def __init__(self, cluster, balancer, capture, seed, kind):
         self.cluster, self.balancer, self._capture = cluster, balancer, capture
@@ -58,8 +59,8 @@ class Scene:
             channel = connection.channel()
             for queue in self.queues:
                 channel.queue_declare(queue, durable=True, arguments=arguments[queue])
-            channel.exchange_declare(self.dead, "fanout", durable=True)
-            channel.queue_bind(self.dead, self.dead)
+            channel.exchange_declare(self.dead, "direct", durable=True)
+            channel.queue_bind(self.dead, self.dead, ROUTED_KEY)
 
     def close(self):
         self._connection.close()
@@ -120,6 +121,16 @@ class Scene:
         expected = len(self.inside(queue, "ready"))
         assert wait_for(lambda: ready() == expected, READY_S_MAX), (queue, ready(), expected)
 
+    def wait_until_set_aside(self):
+        """Until then a dead letter is on its way, and no command can take it."""
+
+        def waiting():
+            shown = self.home.api("GET", f"queues/%2F/{quote(self.jobs)}")
+            return shown.get("waiting_dead_letters", {}).get("messages", 0), shown["messages_total"]
+
+        expected = len(self.inside(self.jobs, "waiting")), len(self.inside(self.jobs))
+        assert wait_for(lambda: waiting() == expected, READY_S_MAX), (waiting(), expected)
+
     def check_by_consuming(self):
         """A consumer gets what the list has, so the checks before did not rest on `warren browse` alone."""
         for message, tag in self._held.items():
@@ -130,6 +141,8 @@ class Scene:
                 self.home.change_queue(queue.replace(" ", "%20"), {"x-max-length": len(self.messages)})
             result = self.run("reschedule", queue, "--all", "--in", "0s")
             assert (result.code, result.count) == (0, len(self.inside(queue, "delayed"))), result
+            result = self.run("redrive", queue, "--all", "--state", "waiting")
+            assert (result.code, result.count) == (0, len(self.inside(queue, "waiting"))), result
             got = []
             while body := self._channel.basic_get(queue, auto_ack=True)[2]:
                 got.append(name_in(body.decode()))
@@ -159,7 +172,7 @@ class Scene:
 
     def _consume_some(self):
         taken = []
-        for _ in range(self.chance.choice([0, 5, 20])):
+        for _ in range(self.chance.choice([0, 10, 25])):
             method, _, body = self._channel.basic_get(self.jobs)
             if method is None:
                 break
@@ -170,6 +183,7 @@ class Scene:
             )
         for queue in (self.jobs, self.dead):
             self.wait_for_ready_count(queue)
+        self.wait_until_set_aside()
 
     def _settle(self, message, tag, how):
         if how == "hold" and len(self._held) < 2:
@@ -180,7 +194,11 @@ class Scene:
             message.state = "delayed" if self.kinds[self.jobs] == "retries" else "ready"
         elif how == "reject" and message.origin is None:
             self._channel.basic_reject(tag, requeue=False)
-            message.queue, message.origin = self.dead, self.jobs
+            message.origin = self.jobs
+            if message.key == ROUTED_KEY:
+                message.queue = self.dead
+            else:
+                message.state = "waiting"
         else:
             self._channel.basic_ack(tag)
             message.queue = None

@@ -68,14 +68,15 @@ def move(scene, queue, _file):
     chosen, selected = draw_selection(scene, queue)
     ready = [each for each in selected if each.state == "ready"]
     room = scene.room_in(target)
-    # Delayed messages come last, and also leave room for the delayed ones that the target has.
-    room_for_delayed = max(room - len(ready) - len(scene.inside(target, "delayed")), 0)
-    possible = min(len(ready), room) + min(len(movable(selected)) - len(ready), room_for_delayed)
+    # Delayed messages come next, and also leave room for the delayed ones that the target has. Waiting ones come last.
+    has_delayed = any(each.state == "delayed" for each in selected)
+    room_for_others = max(room - len(ready) - has_delayed * len(scene.inside(target, "delayed")), 0)
+    possible = min(len(ready), room) + min(len(movable(selected)) - len(ready), room_for_others)
     words = ["move", queue, "--to", target, *chosen.words]
     done = change(scene, words, selected, possible, without_room=len(movable(selected)) - possible)
     moved = departed(scene, queue, before, movable(selected), done)
     for message in moved:
-        message.queue = target
+        message.arrive_in(target)
     if scene.kinds[queue] not in KEYED_KINDS and scene.kinds[target] == "plain":
         in_order = [each for each in moved if each in ready]
         assert [each for each in scene.order_of(target) if each in in_order] == in_order
@@ -90,10 +91,24 @@ def redrive(scene, _queue, _file):
         message.queue = message.origin
 
 
+def redrive_waiting(scene, _queue, _file):
+    """They return to the queue in which they wait."""
+    chosen = Filter(Filter.draw(scene.chance, []).wanted | {"state": "waiting"})
+    selected = chosen.select(scene.inside(scene.jobs))
+    done = change(scene, ["redrive", scene.jobs, *chosen.words], selected, len(selected))
+    ready = {name_in(each["payload"]) for each in scene.listing(scene.jobs, "--state", "ready")}
+    returned = [each for each in selected if each.name in ready]
+    assert len(returned) == done
+    for message in returned:
+        message.arrive_in(scene.jobs)
+
+
 def reschedule(scene, queue, _file):
     """In `other`, whose limit may refuse an earlier time, the messages are only put off."""
     chosen, selected = draw_selection(scene, queue)
-    state = chosen.wanted.get("state", "delayed")
+    if (state := chosen.wanted.get("state", "delayed")) == "waiting":
+        assert scene.run("reschedule", queue, "--in", "0s", "--all", *chosen.words).code == 1
+        return
     selected = [each for each in selected if each.state == state]
     delay = "4h" if queue == scene.other else scene.chance.choice(["0s", "3h"])
     words = ["reschedule", queue, "--in", delay, *chosen.words]
@@ -133,7 +148,7 @@ def dump(scene, queue, file):
     result = scene.run("load", file, "--to", target)
     assert (result.code, result.count) == (0, len(selected)), result
     for message in selected:
-        message.queue = target
+        message.arrive_in(target)
 
 
-STEPS = (browse, remove, move, move, redrive, reschedule, get, dump)
+STEPS = (browse, remove, move, move, redrive, redrive_waiting, reschedule, get, dump)

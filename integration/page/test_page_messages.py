@@ -31,6 +31,7 @@ def test_message_lists(tmp_path: Path) -> None:
             fill(node, overflow, map(str, range(60)))
         publish_odd_values(node)
         reject_two(node)
+        strand_four(node)
         holder = pika.Connection(pika.URLParameters(node.url))
         holder.channel().basic_get("few")
 
@@ -95,6 +96,17 @@ def publish_odd_values(node: Node) -> None:
         "payload_encoding": "string",
     }
     node.api("POST", "exchanges/%2F/amq.default/publish", message)
+
+
+def strand_four(node: Node) -> None:
+    """They wait in `stranded` for their dead letter exchange, beside a ready message. `saved` is empty."""
+    with connected(node) as channel:
+        channel.queue_declare("saved", durable=True)
+        channel.queue_declare("stranded", durable=True, arguments={"x-dead-letter-exchange": "missing"})
+        for number in range(4):
+            channel.basic_publish("", "stranded", b"letter %d" % number)
+            channel.basic_reject(channel.basic_get("stranded")[0].delivery_tag, requeue=False)
+        channel.basic_publish("", "stranded", b"ready")
 
 
 def reject_two(node: Node) -> None:

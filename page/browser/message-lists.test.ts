@@ -127,6 +127,25 @@ test("a move into a queue with a limit loses nothing, and says what stayed and w
   }
 });
 
+test("waiting dead letters are listed from their notice, and can be moved, redriven and deleted", async () => {
+  await visit("#/queues/%2F/stranded");
+  await page.getByRole("link", { name: "Show these dead letters" }).click();
+  await line("letter 3").getByText("rejected in stranded").waitFor();
+  assert.equal(await line("ready").count(), 0);
+  await page.getByLabel("Select message letter 0").check();
+  await checkPage("waiting-letters");
+  await moveTo("saved");
+  await text("Messages moved: 1.");
+  await page.getByLabel("Select message letter 1").check();
+  await button("Redrive to source queue").click();
+  await text("Messages redriven: 1.");
+  await line("letter 1").waitFor({ state: "detached" });
+  await selectAll("2");
+  await deleteSelected("2");
+  await assertSize("stranded", 2);
+  await assertSize("saved", 1);
+});
+
 test("a header stands beside the property of its name", async () => {
   await open("odd");
   await page.locator(".messages summary").click();

@@ -14,7 +14,6 @@ from node.cli.selection import PAGE_MESSAGES_MAX, add_filters, change_selection
 
 WHY_LEFT = {
     "unacked": "held by consumers: close their connections, and repeat the command",
-    "delayed": "delayed: moving those needs release 1.3 on all nodes",
     "leaving": "being forwarded as dead letters: repeat the command for those that then wait",
     "waiting": "waiting as dead letters: bring them back with warren redrive --state waiting",
     "left": (

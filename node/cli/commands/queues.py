@@ -113,7 +113,7 @@ def add_queues(commands: Commands) -> None:
     add_move(group)
     add_forget_ids(group)
     for parent in (group, commands):
-        text = "remove all ready messages of a queue"
+        text = "remove all ready messages of a queue, and its waiting dead letters"
         add_command(parent, "purge", _purge, text, "orders", of="queue")
 
 

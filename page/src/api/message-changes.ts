@@ -16,7 +16,7 @@ export type MessageAction =
 
 const DONE = { delete: "deleted", move: "moved", redrive: "redriven", reschedule: "rescheduled" } as const;
 /** Why a selected message stays as it is, by the node's name for it. */
-export const LEFT_REASONS = ["no_room", "duplicates", "would_expire", "target_gone", "left", "unacked", "delayed", "unreadable"] as const;
+export const LEFT_REASONS = ["no_room", "duplicates", "would_expire", "target_gone", "left", "unacked", "leaving", "waiting", "unreadable"] as const;
 
 export interface ActionResult {
   done: number;

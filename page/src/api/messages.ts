@@ -1,7 +1,7 @@
 /** Messages in a queue. Browsing has no side effects: nothing is consumed, reordered or marked as redelivered. */
 import { fetchResponse, request } from "./client";
 
-export type State = "ready" | "held" | "ahead" | "delayed" | "retained";
+export type State = "ready" | "held" | "ahead" | "delayed" | "waiting" | "leaving" | "retained";
 
 export interface Message {
   id: string;
@@ -71,9 +71,9 @@ export async function* search(queue: QueueName, filters: Filters, reading: Readi
   }
 }
 
-/** Unacked messages belong to their consumer. */
+/** Unacked messages belong to their consumer, and dead letters that are leaving to their target. */
 export function canChange({ state }: Message): boolean {
-  return state === "ready" || state === "delayed";
+  return state === "ready" || state === "delayed" || state === "waiting";
 }
 
 /** The untruncated body. */

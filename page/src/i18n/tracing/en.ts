@@ -78,6 +78,7 @@ export const books = {
   left: "Left",
   outbox: "Dead letters",
   waitingLetters: (n: string, time: string) => `Dead letters waiting: ${n}, for up to ${time}.`,
+  showWaitingLetters: "Show these dead letters",
   publishersHeld: "Publishers are held up until fewer dead letters wait.",
   toForward: "to be forwarded",
   lost: (n: string) => `${n} lost`,

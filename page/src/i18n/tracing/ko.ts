@@ -79,6 +79,7 @@ export const books: typeof en.books = {
   left: "나감",
   outbox: "데드 레터",
   waitingLetters: (n, time) => `데드 레터 ${n}개가 최대 ${time} 동안 대기 중입니다.`,
+  showWaitingLetters: "이 데드 레터 보기",
   publishersHeld: "대기 중인 데드 레터가 줄어들 때까지 발행이 보류됩니다.",
   toForward: "전달 대기 중",
   lost: (n) => `${n}개 손실`,

@@ -56,7 +56,9 @@ export function QueuePage({ vhost, name }: { vhost: string; name: string }) {
             </div>
           )}
           {queue.state === "down" && <p class="alarms" role="status"><NodeText text={t.value.queue.down(queue.members.join(", "))} /></p>}
-          {queue.waiting_dead_letters && <WaitingLettersNotice waiting={queue.waiting_dead_letters} />}
+          {queue.waiting_dead_letters && (
+            <WaitingLettersNotice waiting={queue.waiting_dead_letters} href={queue.exclusive ? null : linkTo(pathOf("messages"), { state: "waiting" })} />
+          )}
           <Figures queue={queue} />
           <Tabs
             label={t.value.queue.tabs.name}

@@ -11,7 +11,7 @@ import { route, setQuery } from "../../state/router";
 import { MessageList } from "./message-list";
 import { StartFields } from "./start-fields";
 
-const STATES = ["ready", "held", "delayed"] as const;
+const STATES = ["ready", "held", "delayed", "waiting"] as const;
 
 export function Messages({ queue, onChange }: { queue: Queue; onChange: () => void }) {
   const texts = t.value.messages;
@@ -66,7 +66,7 @@ export function Messages({ queue, onChange }: { queue: Queue; onChange: () => vo
               filters={hasStart ? query : { ...query, offset: "", since_ms: "" }}
               generation={generation}
               mayMove={access.maySome("write", vhost)}
-              mayReschedule={access.may("write", queue)}
+              mayReschedule={access.may("write", queue) && query.state !== "waiting"}
               onChange={changed}
             />
           </>

@@ -4,7 +4,8 @@ import { NodeText } from "../../components/node-text";
 import { t } from "../../i18n";
 import { count, duration } from "../../i18n/format";
 
-export function WaitingLettersNotice({ waiting }: { waiting: WaitingLetters }) {
+/** `href` leads to the list of the letters. null: they cannot be browsed. */
+export function WaitingLettersNotice({ waiting, href }: { waiting: WaitingLetters; href: string | null }) {
   const texts = t.value.books;
   return (
     <div class="alarms" role="status">
@@ -15,6 +16,7 @@ export function WaitingLettersNotice({ waiting }: { waiting: WaitingLetters }) {
         </div>
       ))}
       {waiting.holds_up_publishers && <div><strong>{texts.publishersHeld}</strong></div>}
+      {href !== null && <div><a href={href}>{texts.showWaitingLetters}</a></div>}
     </div>
   );
 }
