@@ -54,6 +54,7 @@ class Behaviour(IntEnum):
     """One client's trouble stops nobody else.
 
     A consumer timeout is a failure of the consumer's oldest delivery.
+    A dead letter that is due again says that it has waited. Only `expired` and `maxlen` letters count for the bound.
     Waiting dead letters can be deleted, moved and redriven one by one.
     """
 
@@ -66,3 +67,4 @@ class Capability:
     """The version above the floor from which all nodes can do a thing. In an enum, all would be a single member."""
 
     SELECTED_LETTERS = Behaviour.RELEASE_1_4  # a selection covers the dead letters that wait
+    LETTER_BACKLOGS = Behaviour.RELEASE_1_4  # failed letters have no bound, and unroutable ones can go

@@ -3,14 +3,15 @@
 from functools import partial
 
 from node.broker.queues.commands.costs import Urgency
-from node.broker.queues.state.waiting_letters import NO_TARGET
+from node.broker.queues.state.waiting_letters import ROUTE_WATCH
 from node.control.jobs import Growth, Job, JobKind
 from node.session.context import SessionContext
 from node.session.forwarding import dead_lettering
-from node.session.forwarding.dead_letter_retries import RouteWatch, TargetRetries, changes_of
+from node.session.forwarding.dead_letter_retries import TargetRetries
 from node.session.forwarding.dead_letter_routing import TemplateCache
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
 from node.session.forwarding.dead_lettering import DeadLetterForwarder, Outbox
+from node.session.forwarding.route_watch import RouteWatch
 from node.session.pending_requests import Script
 
 _GROWTH = Growth("forwarding the dead letters of", "consume or purge the queues that get them")
@@ -40,7 +41,7 @@ class DeadLetterJobs:
             _GROWTH,
             lambda: dead_lettering.IN_FLIGHT_MAX,
             has_work=lambda machine, uid: machine.waiting_letters(uid) is not None,
-            watched=partial(changes_of, self._context),
+            may_sleep=True,
         )
 
     def _forward(self, job: Job, uid: int) -> Script:
@@ -61,8 +62,11 @@ class DeadLetterJobs:
             job.withdraw()
             return letters.letters_for(target) if (letters := waiting()) is not None else ()
 
-        if target == NO_TARGET:
-            return RouteWatch(self._context, job.group, uid, waiting).run(job, pay, job.await_change)
+        if key == ROUTE_WATCH:
+            watch = RouteWatch(
+                self._context, job.group, job.machine.without_route, job.machine.waiting_letters
+            )
+            return watch.run(job, pay, job.await_news)
         return self._forwarder(TargetRetries, job, uid).aim_at(target).run(job, outbox, job.defer, job.pay)
 
     def _forwarder[F: DeadLetterForwarder](self, kind: type[F], job: Job, uid: int) -> F:

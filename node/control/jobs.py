@@ -41,8 +41,6 @@ STARTS_PER_STEP_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 ROOM_CHECKS_PER_TICK_MAX: Final = 32
 """About so many of the jobs that wait for memory ask again in one tick."""
-UNCHANGED_MS: Final = 1_000
-"""`Job.await_change` returns after so long at the latest. Very many such jobs take turns, one in each millisecond."""
 PAUSE_HOLD_MS: Final = 30_000
 """Unfinished work counts as paused for so long after it has lacked room. Near the limit, single steps still pass."""
 
@@ -63,8 +61,8 @@ class JobKind(NamedTuple):
     it to that, and scales the limits down.
     So many `cached_bytes` of the entries that were read last outlast a step, for jobs that go through the same ones.
     `has_work` says whether the work for a queue, given by its uid, is unfinished while the group has any.
-    Jobs that may wait for months have `watched`, the version that `Job.await_change` waits for. While all of them
-    sleep, they cost a turn nothing, and the node may become idle.
+    Jobs that may wait for months are of a kind that `may_sleep`. While all of them sleep, they cost a turn no more than
+    the questions of `Job.await_news`, and the node may become idle.
     """
 
     due: Callable[[QueueMachine], Collection[Hashable]]
@@ -74,7 +72,7 @@ class JobKind(NamedTuple):
     running_max: int = 1 << 30
     cached_bytes: int = 0
     has_work: Callable[[QueueMachine, int], bool] = lambda _machine, _uid: True
-    watched: Callable[[], int] | None = None
+    may_sleep: bool = False
 
 
 @dataclass(slots=True)
@@ -96,7 +94,7 @@ class Jobs:
         groups: those that had work in the last step.
         budget: the share of it that is left.
         step_signal: resumes the jobs that have paused.
-        changed: fires when the version that the kind has `watched` is another.
+        sleepers: the signal of each job in `Job.await_news`, with its question.
         cached: by group and index, the entries that were read last.
         scan_positions: the key in `cached` that each scan has reached, and when.
     """
@@ -114,8 +112,8 @@ class Jobs:
         self._starts_left = 0
         self._are_starts_first = False  # the running jobs have left them nothing of the last step
         self.step_signal = Signal()
-        self.changed = Signal()
-        self._watched_version = self._stepped_ms = -TICK_MS
+        self.sleepers: dict[Signal, Callable[[], bool]] = {}
+        self._stepped_ms = -TICK_MS
         self.cached: OrderedDict[tuple[int, int], Entry] = OrderedDict()
         self._cached_bytes = 0
         self.scan_positions: dict[Job, tuple[tuple[int, int], int]] = {}
@@ -125,7 +123,7 @@ class Jobs:
         for gid in machines:
             if gid not in self.groups and self.kind.due(machines[gid]):
                 self.groups[gid] = _GroupJobs(machines[gid])
-        if not self.groups or (self.kind.watched is not None and self._may_skip_step(self.kind.watched())):
+        if not self.groups or (self.kind.may_sleep and self._may_skip_step()):
             return
         self.budget, self._starts_left = 1.0, STARTS_PER_STEP_MAX
         for gid in list(self.groups):
@@ -162,17 +160,17 @@ class Jobs:
     @property
     def is_busy(self) -> bool:
         """Whether they need the next tick."""
-        if self.kind.watched is None or self.step_signal.waits:
+        if not self.kind.may_sleep or self.step_signal.waits:
             return bool(self.groups)
         return any(len(group.running) < len(group.due) for group in self.groups.values())
 
-    def _may_skip_step(self, version: int) -> bool:
+    def _may_skip_step(self) -> bool:
         """While its jobs sleep, one step in each tick is enough to start and close them."""
         now_ms = self.requests.node.now_ms()
-        if version != self._watched_version:
-            self._watched_version = version
-            self.changed.fire()
-        elif not self.step_signal.waits and now_ms < self._stepped_ms + TICK_MS:
+        for signal, has_news in list(self.sleepers.items()):
+            if has_news():
+                signal.fire()
+        if not self.step_signal.waits and now_ms < self._stepped_ms + TICK_MS:
             return all(len(group.running) == len(group.due) > 0 for group in self.groups.values())
         self._stepped_ms = now_ms
         return False
@@ -282,13 +280,17 @@ class Job(Task):
         self.owed = 0.0
         return self.wait(self._jobs.step_signal)
 
-    def await_change(self) -> Script:
-        """Wait for a change of what its kind has `watched`, and then for the budget. It may return without one."""
-        count = len(self._jobs.kind.due(self.machine))
-        if count > STARTS_PER_STEP_MAX:  # or each change would wake all of them
-            yield from self.sleep(count)
-        else:
-            yield from self.wait(self._jobs.changed, UNCHANGED_MS)
+    def await_news(self, has_news: Callable[[], bool], wait_ms_max: int) -> Script:
+        """Sleep until there is news or the time is over, and then wait for the budget.
+
+        Each turn asks `has_news`, so a group has at most one such job.
+        """
+        signal = Signal()
+        self._jobs.sleepers[signal] = has_news
+        try:
+            yield from self.wait(signal, wait_ms_max)
+        finally:
+            del self._jobs.sleepers[signal]
         yield from self.pause()
 
     def pay(self, share: float) -> None:

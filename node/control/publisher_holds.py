@@ -36,8 +36,8 @@ class PublisherHolds(ControlLoop):
             self._for_letters = {
                 uid
                 for group, machine in self._queues.items()
-                if machine.with_waiting_letters and self._host.directory[group].leads
-                for uid in filter(machine.holds_up_publishers, machine.with_waiting_letters)
+                if machine.holding_publishers and self._host.directory[group].leads
+                for uid in machine.holding_publishers
             }
             if self._announced or self._for_letters:
                 self._announce()

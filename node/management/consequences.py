@@ -225,8 +225,11 @@ def _route_findings(
     former = Forecast(forecast.view, may_add_routes=forecast.may_add_routes).fate_of_later(before, reason)
     if fate.notes and fate != former and not fate.verb == former.verb == WAITS:
         effect = Effect.DROPS_MESSAGES if fate.verb == DROPPED else Effect.STRANDS_DEAD_LETTERS
-        text = "its dead letters take another route: expired and rejected messages are {fate}"
-        yield effect, fate.complete(text + (_also_waiting(held) if fate.verb == DROPPED else ""))
+        if fate.verb == forecast.fate_of_later(after, DeathReason.REJECTED).verb:
+            text = "expired and rejected messages are {fate}" + _also_waiting(held) * (fate.verb == DROPPED)
+        else:
+            text = f"rejected messages are {WAITS}, and those beyond its TTL or length limit are {{fate}}"
+        yield effect, fate.complete(f"its dead letters take another route: {text}")
 
 
 def _usual_death(settings: Settings) -> DeathReason:
@@ -414,7 +417,10 @@ def _dead_letter_warnings(old: Settings, new: Settings, held: QueueStats | None)
         yield f"dead-letter-exchange ends: expired and rejected messages are dropped{waiting}"
     elif new.keeps_dead_letters:
         if old.keeps_every_dead_letter and not new.keeps_every_dead_letter:
-            yield "dead-letter-strategy at-least-once ends: if too many dead letters wait, the oldest are dropped"
+            yield (
+                "dead-letter-strategy at-least-once ends: expired and maxlen letters are dropped "
+                "if no binding matches them, or if too many wait"
+            )
     elif old.keeps_dead_letters:
         yield f"dead-letter-strategy at-most-once: dead letters that no queue takes are dropped{waiting}"
 

@@ -11,6 +11,7 @@ from node.management.queries import read_row
 
 CAUSES_MAX: Final = 10
 """Of a queue's causes, so many with the most letters are shown."""
+_LASTS: Final = "is not exclusive or auto-delete and has no x-expires"
 
 
 class Cause(NamedTuple):
@@ -75,11 +76,14 @@ def explain(source: QueueRecord, cause: Cause) -> tuple[str, str]:
             by_key = "their routing keys" if key is None else f"the routing key {key!r}"
             return (
                 f"no queue at the exchange {exchange!r} takes them",
-                f"bind one for {by_key} that can hold them",
+                f"bind one for {by_key} that can hold them, and {_LASTS}",
             )
         case "unroutable":
             named = "that their routing keys name" if key is None else repr(key)
-            return f"the queue {named} is missing or too small", "declare it, or raise its max-length-bytes"
+            return (
+                f"the queue {named} is missing, temporary or too small",
+                f"declare it so that it {_LASTS}, or raise its max-length-bytes",
+            )
         case "target_full":
             return f"{target} is full", "consume from it, or raise its length limit"
         case "target_away":

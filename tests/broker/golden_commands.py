@@ -335,12 +335,13 @@ def _link_destination(rng: random.Random) -> Parts:
 
 
 def _waiting_letters(rng: random.Random) -> Parts:
-    """Dead letters are set aside for a route or for two targets, which take some of them, or are deleted."""
+    """Dead letters are set aside for a route or for two targets, and are taken, released or dropped."""
     uid, last, target = rng.choice((2, 4, 8)), rng.randint(1, 60), rng.choice((0, 6, 7))
     targets = [(each, rng.choice((0, 2, 3))) for each in (6, 7) if rng.random() < 0.6]
     aside = waiting_letters.set_aside(uid, last, targets, is_partial=bool(targets) and rng.random() < 0.3)
     retried = waiting_letters.retried(uid, target, rng.randint(0, last), Exit.FORWARDED, rng.choice((0, 2)))
-    return rng.choice((aside, aside + retried, retried, waiting_letters.release(uid, target)))
+    released, dropped = waiting_letters.release(uid, target), waiting_letters.drop_unroutable(uid, last // 2)
+    return rng.choice((aside, aside + retried, retried, released, aside + released, aside + dropped))
 
 
 def _refused_move(rng: random.Random) -> Parts:

@@ -1,24 +1,31 @@
-"""Whatever protocol has published a message, it waits as a dead letter, and at the bound only its publishers wait."""
+"""In any protocol, dead letters that have waited go only to queues that last, and only `at-least-once` holds up."""
 
 import pytest
 
 from node.broker.queues.state import waiting_letters
 from node.session.publishing.held_queues import HOLD_MS
-from tests.contract.broker import WITNESS, Broker
+from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
 from tests.contract.situations import add_queue
 
 EXPIRING = {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": "dead"}
 
 
-def test_letter_waits_for_its_first_subscriber(broker: Broker) -> None:
+@pytest.mark.parametrize(
+    "strategy", [{}, {"x-dead-letter-strategy": "at-least-once"}], ids=["dropped", "kept"]
+)
+def test_subscriber_gets_earlier_letters_only_if_they_wait_and_its_queue_lasts(
+    broker: Broker, strategy: dict[str, str]
+) -> None:
     broker.require_topics()
-    add_queue(broker, "source", "t", EXPIRING)
+    add_queue(broker, "source", "t", EXPIRING | strategy)
     assert broker.client().publish(body=b"early") is DONE
     broker.wait(2_000)
     subscriber = broker.subscriber("dead")
+    assert broker.client().publish(body=b"late") is DONE
     broker.wait(2_000)
-    assert subscriber.bodies == [b"early"]
+    has_lasting_queue = broker.dialect.protocol == "amqp091" or broker.dialect.variant == "durable"
+    assert subscriber.bodies == ([b"early", b"late"] if strategy and has_lasting_queue else [b"late"])
 
 
 def test_bound_holds_up_only_the_publishers_of_its_queue(
@@ -34,6 +41,6 @@ def test_bound_holds_up_only_the_publishers_of_its_queue(
     assert (publisher.publish(), bystander.publish("u")) == (WAITING, DONE)
     broker.wait(3 * HOLD_MS)
     assert publisher.outcome is WAITING
-    reader = broker.subscriber("dead", WITNESS)
+    add_queue(broker, "target", "dead", {})
     broker.wait(3 * HOLD_MS)
-    assert (publisher.outcome, len(reader.bodies)) == (DONE, 3)
+    assert publisher.outcome is DONE

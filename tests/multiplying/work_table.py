@@ -38,7 +38,7 @@ from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
-from node.broker.queues.commands.waiting_letters import release, retried, set_aside
+from node.broker.queues.commands.waiting_letters import drop_unroutable, release, retried, set_aside
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.moves.copy_commands import drop_copy
@@ -280,6 +280,7 @@ SHARD_ROWS = (
     Row(K.SET_ASIDE_DEAD_LETTERS, lambda _: set_aside(Q, 300, ())),
     Row(K.DEAD_LETTERS_RETRIED, lambda _: _AWAIT_OTHER + retried(Q, OTHER, 300, Exit.FORWARDED, 0)),
     Row(K.RELEASE_DEAD_LETTERS, lambda _: _AWAIT_OTHER + release(Q, OTHER)),
+    Row(K.DROP_UNROUTABLE_LETTERS, lambda _: set_aside(Q, 300, ()) + drop_unroutable(Q, 300)),
     Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
     Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),
     Row(K.DROP_ALL_SOURCES, lambda _: commands.drop_all_sources(), {"queues": SCAN}),

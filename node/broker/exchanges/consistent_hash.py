@@ -40,6 +40,8 @@ class ConsistentHash[BindingT: BindingView](ExchangeType[BindingT], name="x-cons
 
     __slots__ = ("_binding_list", "_header", "_property", "_table", "uses_message")
 
+    picks_one = True
+
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
         self._binding_list: list[BindingT] = []  # made for the first message

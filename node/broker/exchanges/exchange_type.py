@@ -43,6 +43,7 @@ class ExchangeType[BindingT: BindingView]:
         since: the first behaviour version that has the type (node/broker/version.py).
         by_name: all types.
         fixed_arguments: arguments of the exchange that a redeclaration must repeat.
+        picks_one: True if a message follows only one of the bindings, so that another gets it when that one goes.
         uses_routing_key: False if the route does not depend on the routing key.
         uses_message: True if the route depends on more than the routing key, and so cannot be cached.
     """
@@ -53,6 +54,7 @@ class ExchangeType[BindingT: BindingView]:
     since: ClassVar[int]
     by_name: ClassVar[dict[str, type[ExchangeType[Any]]]] = {}
     fixed_arguments: ClassVar[tuple[str, ...]] = ()
+    picks_one: ClassVar[bool] = False
     uses_routing_key = True
     uses_message = False
 

@@ -15,6 +15,7 @@ class Random[BindingT: BindingView](ExchangeType[BindingT], name="x-random"):
     """Keeps the bindings in a list, to pick one in constant time."""
 
     __slots__ = ("_binding_list",)
+    picks_one = True
     uses_message = True
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:

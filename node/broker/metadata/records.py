@@ -126,6 +126,11 @@ class QueueRecord(CountedByOwner):
     def exclusive(self) -> bool:
         return self.owner is not None
 
+    @property
+    def is_temporary(self) -> bool:
+        """Whether it ends by itself, with its connection or its consumers, or after some time without use."""
+        return self.owner is not None or self.auto_delete or self.settings.expires_ms > 0
+
 
 class MovePhase(IntEnum):
     """Of a `Move`. The numbers are stored."""

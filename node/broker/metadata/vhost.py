@@ -52,12 +52,15 @@ class RoutesVersion:
 
     Attributes:
         topology_change_count: how many of these changes have only added or removed a binding, a queue or an exchange.
+        on_opening: each gets a vhost and one of its exchanges, which may now lead more messages to queues that are not
+            temporary. None in place of the exchange: any may. They are called during `apply`, so they only take note.
     """
 
-    __slots__ = ("topology_change_count", "value")
+    __slots__ = ("on_opening", "topology_change_count", "value")
 
     def __init__(self) -> None:
         self.value = self.topology_change_count = 0
+        self.on_opening: list[Callable[[str, str | None], None]] = []
 
     def increment(self) -> None:
         self.value += 1
@@ -147,6 +150,7 @@ class Vhost:
         """Drop all cached routes, here and in the sessions, as after a policy change."""
         self.clear_route_cache()
         self._routes_version.increment()
+        self._report_opening(None)
 
     def set_storage_quota(self, *, is_needed: bool) -> None:
         """Whether the queues must count their bytes from now on."""
@@ -175,6 +179,7 @@ class Vhost:
         self._exchange_edge_count += ALTERNATE in record.arguments
         self._alternate_use_counts[str(record.arguments.get(ALTERNATE))] += 1
         self._on_exchange_added()
+        self._report_opening(record.name)
         return node
 
     def remove_exchange(self, node: ExchangeNode) -> Steps[None]:
@@ -199,6 +204,7 @@ class Vhost:
             queue.incoming = ()
         for node in self.exchanges.values():
             node.forget_bindings()
+        self._report_opening(None)
 
     def bind(
         self,
@@ -220,6 +226,10 @@ class Vhost:
             source.links[destination] = source.links.get(destination, 0) + 1
         self._rows.put(RowKind.BINDING, uid, binding)
         self._invalidate(source)
+        if self._routes_version.on_opening and (
+            isinstance(destination, ExchangeNode) or not destination.record.is_temporary
+        ):
+            self._report_opening(source.record.name)
         return True
 
     def unbind(self, binding: Binding) -> Steps[None]:
@@ -264,19 +274,28 @@ class Vhost:
 
     def key_indexes(self, exchange: str) -> tuple[KeyIndex, ...] | None:
         """Those of an exchange and of all that it may lead to; see `ExchangeType.key_indexes`."""
+        if (names := self.exchanges_behind(exchange)) is None or "" in names:
+            return None
         indexes: tuple[KeyIndex, ...] = ()
-        nodes = [self.exchanges[exchange]]
-        for node in nodes:  # which grow meanwhile
-            own = node.matcher.key_indexes() if node.record.name else None
-            if own is None or max(len(nodes), len(node.links)) > INDEXED_EXCHANGES_MAX:
+        for node in filter(None, map(self.exchanges.get, names)):
+            if (own := node.matcher.key_indexes()) is None:
                 return None
             indexes += own
-            alternate = node.record.alternate
-            for target in (*node.links, None if alternate is None else self.exchanges.get(alternate)):
-                if target is not None and target not in nodes:
-                    nodes.append(target)
         # Several hashes would divide the keys into nearly as many classes as there are keys.
         return indexes if sum(map(callable, indexes)) <= 1 else None
+
+    def exchanges_behind(self, exchange: str) -> list[str] | None:
+        """The names of an exchange and of all that it may lead to, also of missing ones. None: they are too many."""
+        names = [exchange]
+        for name in names:  # which grow meanwhile
+            if (node := self.exchanges.get(name)) is None:
+                continue
+            if max(len(names), len(node.links)) > INDEXED_EXCHANGES_MAX:
+                return None
+            for target in (*[each.record.name for each in node.links], node.record.alternate):
+                if target is not None and target not in names:
+                    names.append(target)
+        return names
 
     def may_lead_to(self, exchange: str) -> bool:
         """Whether a message can come to an exchange from another one."""
@@ -413,6 +432,10 @@ class Vhost:
             node.routes.clear()
             del self._exchanges_with_cache[node]
 
+    def _report_opening(self, exchange: str | None) -> None:
+        for on_opening in self._routes_version.on_opening:
+            on_opening(self.name, exchange)
+
     def clear_route_cache(self) -> None:
         for node in self._exchanges_with_cache:
             node.routes.clear()
@@ -431,6 +454,8 @@ class Vhost:
         binding.destination.incoming = without_item(binding.destination.incoming, binding)
         binding.source.matcher.remove(binding)
         self._invalidate(binding.source)
+        if self._routes_version.on_opening and _has_fallback(binding.source):
+            self._report_opening(binding.source.record.name)
         if isinstance(binding.destination, ExchangeNode):
             self._exchange_edge_count -= 1
             links = binding.source.links
@@ -474,6 +499,11 @@ class Vhost:
         """What is in no row."""
         sizes.add(Holder.DEFINITIONS, EMPTY_VHOST_MEMORY_BYTES + shallow_bytes(self))
         sizes.count_each(self._exchanges_with_cache, _count_route_memory)
+
+
+def _has_fallback(node: ExchangeNode) -> bool:
+    """Whether the messages of a binding can take another way out of its exchange, once that binding is gone."""
+    return node.matcher.picks_one or node.record.alternate is not None
 
 
 def _without_wildcards_for_temporary_topics(

@@ -28,6 +28,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts
 from node.broker.queues.state.runs import Run
 from node.broker.queues.state.timer_heap import TimerHeap
+from node.broker.queues.state.waiting_letters import NO_TARGET, ROUTE_WATCH, WaitingOutline
 from node.broker.queues.stream_share import StreamShare
 from node.broker.version import Behaviour
 
@@ -75,8 +76,10 @@ class Engine:
         inbox: only a transient group has one.
         unfinished: queues with ready messages and credit, whose assignment `ASSIGN_SLICES_MAX` has stopped.
         with_dead_letters: queues whose outbox has letters that are due.
-        with_waiting_letters: queues whose outbox has letters that wait, each with the targets that lack some.
-        awaited_targets: the same as pairs of a queue and a target.
+        with_waiting_letters: queues whose outbox has letters that wait, each with an outline of them.
+        awaited_targets: pairs of such a queue and a target. `ROUTE_WATCH` stands for all of `without_route`.
+        without_route: queues with letters that wait for a route, each with the number of its last change, ascending.
+        holding_publishers: queues with `at-least-once` whose waiting letters are at their bound.
         to_merge: streams in which a merge is due.
         with_many_names: streams whose unused names may be evicted.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
@@ -150,8 +153,11 @@ class Engine:
         self.with_dead_letters = {
             queue.uid: None for queue in with_outbox if queue.outbox.run_count and not queue.is_sealed
         }
-        self.with_waiting_letters: dict[int, list[int]] = {}
+        self.with_waiting_letters: dict[int, WaitingOutline] = {}
         self.awaited_targets: dict[tuple[int, int], None] = {}
+        self.without_route: dict[int, int] = {}
+        self.holding_publishers: dict[int, None] = {}
+        self._waiting_changes = 0
         for queue in with_outbox:
             if queue.outbox.waiting is not None and not queue.is_sealed:
                 self.index_waiting_letters(queue)
@@ -375,14 +381,24 @@ class Engine:
         """Call this after each change to them."""
         self._unlist_waiting_letters(queue.uid)
         if (waiting := queue.outbox.waiting) is not None and waiting.lines:
-            targets = self.with_waiting_letters[queue.uid] = waiting.awaited_targets()
-            self.awaited_targets.update({(queue.uid, target): None for target in targets})
+            outline = self.with_waiting_letters[queue.uid] = waiting.outline()
+            for target in outline.targets:
+                self.awaited_targets[(queue.uid, target) if target else ROUTE_WATCH] = None
+            if NO_TARGET in outline.targets:
+                self.without_route[queue.uid] = self._waiting_changes = self._waiting_changes + 1
+            if queue.settings.keeps_every_dead_letter and waiting.is_at_bound():
+                self.holding_publishers[queue.uid] = None
         elif waiting is not None:
             queue.outbox.waiting = None
 
     def _unlist_waiting_letters(self, uid: int) -> None:
-        for target in self.with_waiting_letters.pop(uid, ()):
+        if (outline := self.with_waiting_letters.pop(uid, None)) is None:
+            return
+        for target in filter(None, outline.targets):
             del self.awaited_targets[uid, target]
+        if self.without_route.pop(uid, 0) and not self.without_route:
+            del self.awaited_targets[ROUTE_WATCH]
+        self.holding_publishers.pop(uid, None)
 
     def add_dead_letter_target(self, queue: Queue, sources: Iterable[int]) -> None:
         for uid in sources:

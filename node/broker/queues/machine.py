@@ -95,6 +95,7 @@ class QueueMachine:
     Attributes:
         has_leader_tasks: whether `leader_tasks`, a job or a part has any. It is stored, because each turn reads it.
         backfill_pending, with_dead_letters, awaited_targets, to_merge: see `Engine`. The leader has a job for each.
+        with_waiting_letters, without_route, holding_publishers: see there, too.
         changes: it grows whenever the state may have changed, so not with a comparison of replicas. Not replicated.
         has_throttled_publishers: publishers of this node are under back-pressure from queues here. Not replicated.
     """
@@ -122,7 +123,8 @@ class QueueMachine:
         self.backfill_pending = self._engine.backfill_pending
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.with_waiting_letters = self._engine.with_waiting_letters
-        self.awaited_targets = self._engine.awaited_targets
+        self.awaited_targets, self.without_route = self._engine.awaited_targets, self._engine.without_route
+        self.holding_publishers = self._engine.holding_publishers
         self.with_many_names = self._engine.with_many_names
         self.stream_share = self._engine.stream_share
         self.is_save_due = self.is_retaining = False
@@ -659,11 +661,8 @@ class QueueMachine:
         return queue.outbox.waiting if queue is not None else None
 
     def holds_up_publishers(self, uid: int) -> bool:
-        """Whether a queue is at the bound of its waiting dead letters, and may drop none of them."""
-        queue = self._queues.get(uid)
-        if queue is None or (waiting := queue.outbox.waiting) is None:
-            return False
-        return waiting.holds_up_publishers(keeps_all=queue.settings.keeps_every_dead_letter)
+        """Whether a queue has `at-least-once`, and is at the bound of its waiting dead letters."""
+        return uid in self.holding_publishers
 
     def trace_flags_of(self, uid: int, dead_letter: DeadLetter) -> TraceFlags:
         """Those that its traced messages take along, by their records."""

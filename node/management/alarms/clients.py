@@ -65,10 +65,13 @@ def check_waiting_letters(context: AlarmContext) -> Iterator[Finding]:
     """Name one queue of this node's replicas: one that holds up its publishers, or that has most letters waiting."""
     view, ranked = context.view, []
     for group, machine in view.queues.items():
-        for uid in machine.with_waiting_letters:
-            waiting, is_held = machine.waiting_letters(uid), machine.holds_up_publishers(uid)
-            if waiting and (is_held or view.log_time(group) - waiting.oldest_ms >= WAITING_ALARM_MS):
-                ranked.append((is_held, waiting.message_count, uid, group))
+        if machine.with_waiting_letters:
+            held, old_ms = machine.holding_publishers, view.log_time(group) - WAITING_ALARM_MS
+            ranked += [
+                (uid in held, count, uid, group)
+                for uid, (_, count, oldest_ms) in machine.with_waiting_letters.items()
+                if oldest_ms <= old_ms or uid in held
+            ]
     if not ranked:
         return
     is_held, count, uid, group = max(ranked)

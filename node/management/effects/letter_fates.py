@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.move_room import has_length_limit
 from node.broker.queues.state import waiting_letters
-from node.broker.queues.state.dead_letter_outbox import DeathReason
+from node.broker.queues.state.dead_letter_outbox import DROPPABLE_REASONS, DeathReason
 from node.management.effects.letter_routes import Alternates, Doomed, Route, Routed, route_letter
 from node.management.stats.replicas import QueueStats
 from node.management.view.node import NodeView
 from node.message.properties import BasicProperties, encode_header
 from node.message.records import Record
-from node.session.forwarding.dead_letter_routing import Arrival, Death
+from node.session.forwarding.dead_letter_routing import Arrival, Death, drops_unroutable
 
 ARRIVES: Final = "dead-lettered"
 WAITS: Final = "left waiting as dead letters"
@@ -92,7 +92,9 @@ class Forecast:
         for route in self.later_routes(queue, reason):
             targets = tuple([uid for uid in route.targets if uid not in passed])
             is_cycle = route.is_cycle or targets != route.targets
-            fates[self._fate_of_route(queue, Route(targets, is_cycle, route.has_subscribers), 0)] = None
+            fates[self._fate_of_route(queue, Route(targets, is_cycle, route.has_subscribers), reason, 0)] = (
+                None
+            )
         if len(fates) == 1:
             return next(iter(fates))
         notes = [
@@ -108,7 +110,7 @@ class Forecast:
         total = max(doomed.messages, read)
         counts, arriving, arriving_bytes = Counter[Fate](), Counter[int](), Counter[int]()
         for route, messages, size_bytes in routed:
-            fate = self._fate_of_route(queue, route, size_bytes // messages)
+            fate = self._fate_of_route(queue, route, DeathReason(doomed.reason), size_bytes // messages)
             counts[fate] += messages * total // read
             for uid in route.targets if fate.verb == ARRIVES else ():
                 arriving[uid] += messages * total // read
@@ -130,7 +132,7 @@ class Forecast:
             notes += self._overflow_notes(queue, doomed, uid, count, arriving_bytes[uid], passed=[queue.uid])
         return Fate(verb, tuple(notes))
 
-    def _fate_of_route(self, queue: QueueRecord, route: Route, body_bytes: int) -> Fate:
+    def _fate_of_route(self, queue: QueueRecord, route: Route, reason: DeathReason, body_bytes: int) -> Fate:
         targets = [target for uid in route.targets if (target := self._record(uid)) is not None]
         if any(
             each.settings.overflow != "reject-publish" or not 0 <= each.settings.bytes_max < body_bytes
@@ -148,6 +150,9 @@ class Forecast:
             problem += ", unless an MQTT client subscribes to their topic"
         if self.may_add_routes:
             problem += ", unless this import gives them a route"
+        is_droppable = reason in DROPPABLE_REASONS and not targets
+        if is_droppable and drops_unroutable(self.view.metadata.topology, queue):
+            return Fate(DROPPED, (problem,))
         return Fate(self._verb_for_refused(queue), (problem,))
 
     def _why_unroutable(self, queue: QueueRecord) -> str:
@@ -209,10 +214,7 @@ def _bound_notes(queue: QueueRecord, doomed: Doomed, waiting: int) -> Iterator[s
     bound = waiting_letters.WAITING_MAX
     if waiting <= bound:
         return
-    if (
-        doomed.reason in (DeathReason.EXPIRED, DeathReason.MAXLEN)
-        and not queue.settings.keeps_every_dead_letter
-    ):
-        yield f"only {bound:,} can wait, so {waiting - bound:,} are dropped"
-    else:
+    if queue.settings.keeps_every_dead_letter:
         yield f"with more than {bound:,} waiting, its publishers are held up"
+    elif doomed.reason in DROPPABLE_REASONS:
+        yield f"only {bound:,} can wait, so {waiting - bound:,} are dropped"

@@ -9,6 +9,7 @@ from node.management.interfaces import UpgradeStatus
 
 CURES: Final[tuple[str, ...]] = (
     "A job that always outlasts the consumer timeout reaches its delivery limit.",
+    "Dead letters that have waited never go to a temporary queue, and failed ones push out no expired ones.",
     "Waiting dead letters can be browsed, dumped, moved, redriven and removed.",
 )
 """What needs the newest version, in the words of users: each `Capability`, and each new rule of `apply`."""

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.state.topology import Topology
 from node.broker.queues import commands
 from node.broker.queues.death_headers import (
     as_unrouted_letter,
@@ -88,7 +89,8 @@ class DeadLetterTemplate(NamedTuple):
         bcc: the BCC keys that they keep; see `MessageOptions`.
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
-        is_cacheable: False: the next message may go to other queues, because the route is random or found none.
+        is_cacheable: False: the next message may go to other queues, because the route is random, or the target of
+            a move is not known.
         drop_reason: why they are dropped if the plan has no queue.
         route_key: dead letters for which it is equal have the same route.
         is_move: they are sent with `MessageOptions.move`.
@@ -119,7 +121,7 @@ class DeadLetterRouter:
         self._context = context
         self._uid = uid
         self._cache = cache
-        self._routes_version = -1
+        self._routes_version = (-1, -1, -1)
 
     def queue_record(self) -> QueueRecord | None:
         metadata = self._context.node.metadata
@@ -128,6 +130,17 @@ class DeadLetterRouter:
     def is_deleted(self) -> bool:
         return self._context.node.metadata.topology.queue_by_uid(self._uid) is None
 
+    def follow_metadata(self) -> None:
+        """Call this before `prepare`, whenever the metadata may have changed.
+
+        A new queue or exchange may change only the revision, and still gives a route to letters that had none.
+        """
+        metadata = self._context.node.metadata
+        version = (metadata.routes_version, metadata.revision, self._context.topics.version)
+        if version != self._routes_version:
+            self._cache.clear()
+            self._routes_version = version
+
     def prepare(
         self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
     ) -> tuple[DeadLetterTemplate, bytes, int, int]:
@@ -135,10 +148,8 @@ class DeadLetterRouter:
 
         Raises NoPlanYet.
         """
-        version = self._context.node.metadata.routes_version + self._context.topics.version
-        if version != self._routes_version or len(self._cache) >= CACHED_TEMPLATES_MAX:
+        if len(self._cache) >= CACHED_TEMPLATES_MAX:
             self._cache.clear()
-            self._routes_version = version
         head, properties, body, end = parts_of(data, offset)
         key = (
             self._uid,
@@ -165,11 +176,11 @@ class DeadLetterRouter:
         node = self._context.node
         settings = record.settings
         exchange, own_key = settings.dead_letter_exchange or "", settings.dead_letter_routing_key
-        death = Death(record.name, dead_letter.reason, dead_letter.ts, exchange, own_key)
+        death = Death(record.name, dead_letter.as_new().reason, dead_letter.ts, exchange, own_key)
         keys, properties = address_letter(death, message, arrival)
         bcc = arrival.bcc if own_key is None else b""
         view = DecodedMessage(properties, node.random_bytes)
-        router, plan, if_nowhere = self._context.router, NOWHERE, Exit.UNROUTABLE
+        router, if_nowhere = self._context.router, Exit.UNROUTABLE
 
         def accepts(target: QueueRecord) -> bool:
             nonlocal if_nowhere
@@ -177,15 +188,24 @@ class DeadLetterRouter:
                 if_nowhere = Exit.CYCLE
             return not is_refused
 
-        if not is_event_exchange(record.vhost, exchange):
+        if is_event_exchange(record.vhost, exchange):
+            plan = NOWHERE
+        elif dead_letter.has_waited:
+            lasting = filter(self._lasts, router.receivers(record.vhost, exchange, keys, view).queues)
+            plan = router.plan_to(router.node_plans(record.vhost), list(filter(accepts, lasting)))
+        else:
             plan = router.plan(router.node_plans(record.vhost), exchange, keys, view, accepts=accepts)
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        is_cacheable = plan is not NOWHERE and not view.is_route_random
+        is_cacheable = not view.is_route_random
         route_key: tuple[str | bytes, ...] = (*keys, encoded) if view.was_inspected else tuple(keys)
         return DeadLetterTemplate(
             plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable, if_nowhere, route_key
         )
+
+    def _lasts(self, queue: QueueRecord) -> bool:
+        """Whether a queue may get letters that have waited. MQTT gives a session nothing from before it subscribed."""
+        return not queue.is_temporary and self._context.node.metadata.subscribers.queue(queue.uid) is None
 
     def plan_to(self, queue: QueueRecord) -> RoutePlan:
         router = self._context.router
@@ -251,8 +271,19 @@ def address_letter(death: Death, message: Record, arrival: Arrival) -> tuple[lis
     return list(dict.fromkeys(keys)), properties
 
 
+def drops_unroutable(topology: Topology, source: QueueRecord) -> bool:
+    """Whether a queue drops an `expired` or `maxlen` letter that no binding matches, even without `at-most-once`.
+
+    It keeps one for a missing exchange, and for the missing queue that the letter names at the default exchange.
+    """
+    exchange = source.settings.dead_letter_exchange
+    if not exchange or source.settings.keeps_every_dead_letter:
+        return False
+    return topology.exchange(source.vhost, exchange) is not None
+
+
 def can_never_take(plan: RoutePlan, body_bytes: int) -> bool:
-    """Whether each of its queues would refuse such a letter even if it were empty. It then counts as unroutable."""
+    """Whether each of its queues would refuse such a letter even if it were empty. It then waits for a route."""
     return plan.may_refuse and all(
         each.settings.overflow == "reject-publish" and 0 <= each.settings.bytes_max < body_bytes
         for each in plan.records

@@ -2,7 +2,7 @@
 
 The leader of the source queue's group reads the dead letters from the queue machine, and routes them by its own
 metadata. An `OutboxSender` for each queue sees that they arrive once. A letter that cannot go is set aside, where
-dead_letter_retries.py takes it up. An outbox outlives its queue, and then goes by the queue's tombstone.
+dead_letter_retries.py or route_watch.py takes it up. An outbox outlives its queue, and then goes by its tombstone.
 """
 
 from collections import deque
@@ -20,8 +20,9 @@ from node.broker.queues.commands.hollow import FoundSpan
 from node.broker.queues.commands.publishing import Move
 from node.broker.queues.commands.waiting_letters import set_aside
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.dead_letter_outbox import DeadLetter
-from node.broker.queues.state.waiting_letters import Obstacle, WaitingLetters
+from node.broker.queues.state.dead_letter_outbox import DROPPABLE_REASONS, DeadLetter
+from node.broker.queues.state.waiting_letters import NOTHING, Obstacle, WaitingLetters
+from node.broker.version import Capability
 from node.message.content_header import STATED_ZERO
 from node.session.context import SessionContext
 from node.session.flow_control.charges import FANOUT
@@ -31,6 +32,7 @@ from node.session.forwarding.dead_letter_routing import (
     DeadLetterTemplate,
     TemplateCache,
     can_never_take,
+    drops_unroutable,
 )
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows, window_of
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
@@ -93,6 +95,7 @@ class DeadLetterBatch:
         plan: those to which they are sent now.
         fates: the first and the last number of those that have not reached all targets, and what becomes of them.
         cost_bytes: what they take in the queues of a costly plan. It is a part of `size_bytes`, so windows cut by it.
+        is_droppable: all have just expired or exceeded a length limit.
     """
 
     def __init__(
@@ -109,6 +112,7 @@ class DeadLetterBatch:
         self.blocked = _UNTIL_ROUTED
         self.options = options
         self.is_moved = is_moved
+        self.is_droppable = True
         self.packed: list[bytes] = []
         self.trace_flags: dict[int, commands.TraceFlag] = {}
         self.size_bytes = self.cost_bytes = 0
@@ -213,7 +217,7 @@ class DeadLetterForwarder:
             context, partial(_submit_done, context.node, group, uid, self._in_flight), RETRY_MS
         )
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
-        self._last_unroutable_seq = 0  # the last of a run that has found no queue
+        self._last_unroutable_seq = 0  # the end of the outbox when a letter has last found no queue
         self._drained_end_seq = 0
         self._drained: set[int] = set()  # targets that were empty, and so take the letters below that number
         self._work = 0.0  # of the present `forward`
@@ -284,6 +288,7 @@ class DeadLetterForwarder:
             return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
         if self._context.node.metadata.is_shard_uncertain(self._uid):
             return  # a twin would use the numbers of other messages
+        self._router.follow_metadata()
         try:
             self._send_runs(record, outbox)
         finally:  # a letter that meets a fault must not hold up those before it
@@ -366,8 +371,11 @@ class DeadLetterForwarder:
                 break
             self._count_work(1 if prepared is previous else 1 + UNLIKE_LETTER_WORK)
             fate, previous = None, prepared
-            if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
-                self._last_unroutable_seq = first + count - 1
+            if (
+                not route.groups
+                and (fate := self._fate_without_route(record, dead_letter, prepared, number)) is None
+            ):
+                self._last_unroutable_seq = self._last_number()
                 break
             options = (
                 prepared.priority,
@@ -388,6 +396,7 @@ class DeadLetterForwarder:
             if (record_number := first_record + number - first) in trace_flags:
                 batch.trace_flags[len(batch.packed)] = trace_flags[record_number]
             batch.add(packed, len(prepared.properties) + len(prepared.bcc))
+            batch.is_droppable &= dead_letter.reason in DROPPABLE_REASONS
             if fate is not None:
                 batch.note(number, number, fate)
             number += 1
@@ -409,14 +418,16 @@ class DeadLetterForwarder:
         return plan
 
     def _fate_without_route(
-        self, dead_letter: DeadLetter, prepared: DeadLetterTemplate, number: int
+        self, record: QueueRecord, dead_letter: DeadLetter, prepared: DeadLetterTemplate, number: int
     ) -> Exit | SetAside | None:
         """None: it stays due, and is routed again after a read barrier.
 
         The letters of a deleted queue wait for no binding: nobody could see them, or give them up.
         """
         may_wait = not (dead_letter.target or self._router.is_deleted()) and self._keeps_letters()
-        if may_wait and prepared.drop_reason is Exit.UNROUTABLE:
+        is_droppable = dead_letter.reason in DROPPABLE_REASONS and not prepared.plan.groups
+        is_dropped = is_droppable and drops_unroutable(self._context.node.metadata.topology, record)
+        if may_wait and not is_dropped and prepared.drop_reason is Exit.UNROUTABLE:
             return _UNTIL_ROUTED
         return prepared.drop_reason if number <= self._synced_through_seq else None
 
@@ -458,7 +469,7 @@ class DeadLetterForwarder:
         blocked: list[tuple[int, Obstacle]] = []
         for record in batch.route.records:
             if waiting is not None and waiting.is_waiting_for(record.uid):
-                if waiting.is_at_bound(0.5) and not self._is_stuck(waiting, record.uid):
+                if self._is_near_bound(waiting) and not self._is_stuck(waiting, record.uid):
                     return False
                 blocked.append((record.uid, Obstacle.BACKLOG))
             elif record.group in away:
@@ -473,6 +484,13 @@ class DeadLetterForwarder:
         """The targets that have no memory for more. A letter from the same group frees as much as it takes."""
         held = self._context.router.held
         return [each.uid for each in held.backlogged_in(plan) if each.group != self._group] if held else []
+
+    def _is_near_bound(self, waiting: WaitingLetters) -> bool:
+        """Whether the letters that count for the bound have reached half of it."""
+        record = self._router.queue_record()
+        keeps_all = record is not None and record.settings.keeps_every_dead_letter
+        counts_all = keeps_all or not self._context.node.has_version(self._group, Capability.LETTER_BACKLOGS)
+        return waiting.is_at_bound(0.5, NOTHING if counts_all else waiting.undroppable())
 
     def _is_stuck(self, waiting: WaitingLetters, uid: int) -> bool:
         _, obstacle, since_ms = waiting.targets[uid]
@@ -561,7 +579,8 @@ class DeadLetterForwarder:
             return Outcome.ARRIVED
         is_kept = batch.is_moved or self._keeps_letters()
         if answer.missing and answer.missing == len(batch.plan.uids) and not batch.blocked.targets:
-            batch.note(batch.first, batch.last, _UNTIL_ROUTED if is_kept else Exit.UNROUTABLE)
+            waits = is_kept and not self._drops_unroutable(batch)
+            batch.note(batch.first, batch.last, _UNTIL_ROUTED if waits else Exit.UNROUTABLE)
         elif not (answer.refused and is_kept):
             batch.note_refused(
                 answer.refused, batch.blocked if batch.blocked.targets else Exit.TARGET_REFUSED
@@ -569,6 +588,10 @@ class DeadLetterForwarder:
         else:
             batch.note_refused(answer.refused, _until_taken(batch, answer))
         return Outcome.ARRIVED
+
+    def _drops_unroutable(self, batch: DeadLetterBatch) -> bool:
+        topology, record = self._context.node.metadata.topology, self._router.queue_record()
+        return batch.is_droppable and record is not None and drops_unroutable(topology, record)
 
     def _takes_back(self, batch: DeadLetterBatch, answer: Answer) -> bool:
         """Note that the queue takes back what the target of a move has refused. False: it is no such case."""

@@ -147,6 +147,7 @@ VALID = [
     waiting_letters.set_aside(4, 2, [(7, 2)]),
     waiting_letters.retried(4, 7, 1, 32, 0),
     waiting_letters.release(4, 7),
+    waiting_letters.drop_unroutable(4, 2),
     commands.trace({0: commands.TraceFlag(1, 0, 5, False, MessageIds("x", "key", "id"))}),
     enqueue_with([2, 7], 2, packed(2, 2), named=PublishingIds(b"a", bytes(15) + b"\1")),
     streams.declare_publisher(REQUEST_ID, 2, b"a"),

@@ -78,8 +78,8 @@ def test_each_letter_goes_by_its_own_headers() -> None:
     shop = Shop()
     shop.declare("failed")
     shop.bind("amq.headers", "failed", "", **{"from": "us"})
-    assert "3 of them are left waiting" in shop.set({"message-ttl": 0, "dead-letter-exchange": "amq.headers"})
-    assert (shop.counts(), shop.counts("failed")) == ((0, 3, 0), (1, 0, 0))
+    assert "3 of them are dropped" in shop.set({"message-ttl": 0, "dead-letter-exchange": "amq.headers"})
+    assert (shop.counts(), shop.counts("failed")) == ((0, 0, 3), (1, 0, 0))
 
 
 def test_alternate_exchange_of_the_same_policy_counts() -> None:
@@ -97,6 +97,14 @@ def test_end_of_an_alternate_exchange_strands_the_letters_of_another_queue() -> 
     shop.bind("amq.fanout", "failed", "")
     assert shop.set({"alternate-exchange": "amq.fanout"}, "^dead$") == ""
     assert "left waiting as dead letters" in shop.set({"alternate-exchange": "typo"}, "^dead$")
+
+
+def test_route_without_a_binding_is_told_apart_by_the_reason_of_death() -> None:
+    shop = Shop(dead_letter_exchange="dead", max_length=4)
+    shop.declare("failed")
+    shop.bind("dead", "failed", "eu")
+    said = shop.set({"dead-letter-routing-key": "typo"})
+    assert "rejected messages are left waiting" in said and "length limit are dropped" in said
 
 
 def test_cycle_drops_them() -> None:

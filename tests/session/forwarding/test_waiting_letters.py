@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from node.broker.queues import commands
-from node.broker.queues.state import waiting_letters
+from node.broker.queues.state import dead_letter_outbox, waiting_letters
 from node.broker.queues.state.waiting_letters import Obstacle
 from node.protocols.amqp091.wire import methods as m
-from node.session.forwarding import dead_letter_retries
+from node.session.forwarding import route_samples
 from node.session.forwarding.dead_letter_routing import DeadLetterRouter
 from node.session.forwarding.dead_letter_windows import AWAY_MS
 from tests.session.forwarding.letter_scene import FAR, HOLDS_ONE, NEAR, SOURCE, Scene
@@ -50,7 +50,7 @@ def test_binding_for_some_letters_leaves_the_others_waiting() -> None:
 
 
 def test_letter_is_found_among_more_routes_than_are_sampled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(dead_letter_retries, "SAMPLES_MAX", 2)
+    monkeypatch.setattr(route_samples, "SAMPLES_MAX", 2)
     scene = Scene()
     for key in ("a", "b", "c", FAR):
         scene.reject(key, key.encode())
@@ -206,12 +206,13 @@ def test_at_the_bound_only_the_oldest_expired_letters_go(
     bound: str, value: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(waiting_letters, bound, value)
-    scene = Scene()
-    scene.reject(FAR, b"r")
+    scene = Scene(exchange_type=None)
+    scene.reject(FAR, *[b"r"] * 4)
     scene.expire(FAR, *_numbers(5))
-    assert scene.fates() == {"waiting_limit": 3} and not scene.machine.holds_up_publishers(scene.uid)
+    assert scene.fates() == {"waiting_limit": 2} and not scene.machine.holds_up_publishers(scene.uid)
+    scene.declare_exchange("direct")
     scene.bind(FAR)
-    assert scene.drain(FAR) == [b"r", b"3", b"4"]
+    assert scene.drain(FAR) == [*[b"r"] * 4, b"2", b"3", b"4"]
 
 
 def test_at_least_once_drops_nothing_at_the_bound(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -221,6 +222,42 @@ def test_at_least_once_drops_nothing_at_the_bound(monkeypatch: pytest.MonkeyPatc
     assert scene.machine.holds_up_publishers(scene.uid)
     scene.bind(FAR)
     assert scene.drain(FAR) == _numbers(5)
+
+
+def test_failed_letters_beyond_the_bound_let_others_pass_a_target_that_is_away(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(waiting_letters, "WAITING_MAX", 2)
+    scene = Scene()
+    scene.bind(FAR)
+    scene.bind(NEAR)
+    scene.broker.held[scene.broker.place("/", FAR)] = None
+    scene.reject(FAR, *_numbers(3))
+    scene.broker.tick(AWAY_MS)
+    scene.reject(FAR, b"one more")
+    scene.reject(NEAR, b"passes")
+    assert scene.take(NEAR) == [b"passes"]
+
+
+@pytest.mark.parametrize("is_replaced", [True, False])
+def test_backlog_of_failed_letters_leaves_its_line_by_blocks(
+    is_replaced: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(dead_letter_outbox, "RUNS_PER_BLOCK", 4)
+    scene = Scene("fanout")
+    scene.bind(FAR, {**HOLDS_ONE, "x-max-length": 0})
+    if not is_replaced:
+        scene.bind(NEAR)
+    scene.reject("key", *_numbers(21))
+    scene.drain(SOURCE)
+    taken, take = [], waiting_letters.WaitingLetters.take
+    monkeypatch.setattr(
+        waiting_letters.WaitingLetters, "take", lambda *given: taken.append(1) or take(*given)
+    )
+    scene.client.call(m.QueueDelete(queue=FAR), m.QueueDeleteOk)
+    scene.bind(NEAR)
+    assert scene.drain(NEAR) == _numbers(21) and scene.holds_nothing()
+    assert len(taken) <= 2
 
 
 def test_burst_for_a_target_that_fails_over_loses_nothing_to_the_bound(
@@ -245,7 +282,7 @@ def test_work_does_not_grow_with_the_letters_that_wait(key: str, monkeypatch: py
     )
 
     def work_with(count: int) -> tuple[int, int]:
-        scene = Scene()
+        scene = Scene(dead_letter_strategy="at-least-once")
         scene.bind(FAR, HOLDS_ONE)
         scene.expire(key, *_numbers(count))
         scene.drain(SOURCE)

@@ -229,13 +229,19 @@ class ExitChecks(Part):
         return is_asked or leaving.version < Behaviour.RELEASE_1_3
 
     def is_unroutable_on_purpose(self, leaving: Leaving) -> bool:
-        return self.is_discarded_on_purpose(leaving) or self.is_deleted(leaving)
+        """`History` notices the loss of a letter that had a binding, or that had to wait for its exchange."""
+        names_exchange = any(self._requests.values(leaving.queue, "x-dead-letter-exchange"))
+        is_like_a_publish = names_exchange and self._is_droppable(leaving)
+        return is_like_a_publish or self.is_discarded_on_purpose(leaving) or self.is_deleted(leaving)
+
+    def _is_droppable(self, leaving: Leaving) -> bool:
+        """Whether a TTL or a length limit has made the letter, and its queue does not keep all."""
+        keeps_all = self._requests.values(leaving.queue, "x-dead-letter-strategy") == ["at-least-once"]
+        return not keeps_all and self._exits[leaving.queue, leaving.name][-1] in DROPPABLE_EXITS
 
     def is_at_waiting_bound(self, leaving: Leaving) -> bool:
         """No run comes near the bound in bytes."""
-        is_droppable = self._exits[leaving.queue, leaving.name][-1] in DROPPABLE_EXITS
-        keeps_all = self._requests.values(leaving.queue, "x-dead-letter-strategy") == ["at-least-once"]
-        return is_droppable and not keeps_all and self._letters[leaving.queue] >= waiting_letters.WAITING_MAX
+        return self._is_droppable(leaving) and self._letters[leaving.queue] >= waiting_letters.WAITING_MAX
 
     def is_in_cycle(self, leaving: Leaving) -> bool:
         """Only dead letter exchanges can lead a message back to a queue in which it has died."""
@@ -294,7 +300,8 @@ GROUNDS: dict[Exit, Ground] = {
     Exit.TRANSFERRED: Ground("its arrival at the target of its move", ExitChecks.is_forwarded),
     Exit.TAKEN_BACK: _request("an operator's move", Request.MOVE),
     Exit.UNROUTABLE: Ground(
-        "`x-dead-letter-strategy: at-most-once`, or the end of its queue", ExitChecks.is_unroutable_on_purpose
+        "a TTL or a length limit, `x-dead-letter-strategy: at-most-once`, or the end of its queue",
+        ExitChecks.is_unroutable_on_purpose,
     ),
     Exit.WAITING_LIMIT: Ground("the bound of the letters that wait", ExitChecks.is_at_waiting_bound),
     Exit.TARGET_REFUSED: Ground("`x-dead-letter-strategy: at-most-once`", ExitChecks.is_discarded_on_purpose),

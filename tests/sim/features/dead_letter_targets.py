@@ -1,8 +1,9 @@
 """Dead letters of queues without a strategy, whose target is missing or full at times. All of them arrive."""
 
 import random
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, override
 
+from node.broker.metadata import changes
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.session.forwarding import dead_lettering
@@ -15,11 +16,23 @@ if TYPE_CHECKING:
 
 
 class MissingTarget(StrandedLetters):
+    """Its exchange comes and goes with its binding, so the letters always have something to wait for."""
+
     name = "unbound"
+    exchange = "unbound-letters"
     since = Behaviour.RELEASE_1_3
 
     def arguments(self) -> Table:
         return {"x-message-ttl": self.rng.choice((0, 20))}
+
+    @override
+    def _set_bound(self, *, is_bound: bool) -> None:
+        name, flags = self.dead_letter_queue, {"durable": True, "auto_delete": False, "internal": False}
+        declare = changes.declare_exchange(0, "/", self.exchange, "direct", arguments={}, **flags)
+        bind = changes.bind_queue(0, "/", name, self.exchange, name, {}, 0)
+        self._submit(
+            declare + bind if is_bound else changes.delete_exchange(0, "/", self.exchange, if_unused=False)
+        )
 
 
 class FullTarget(Plain):

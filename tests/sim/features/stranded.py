@@ -2,7 +2,8 @@
 
 In half of the runs their target is mostly full. In the others their binding comes and goes. Each letter must arrive
 once, unless the logs show that it was sent, and then lost its route before its arrival was reported. That one can
-arrive twice, a fault that scenarios/test_waiting_letters.py keeps as an expected failure.
+arrive twice, a fault that scenarios/test_waiting_letters.py keeps as an expected failure. Without
+`at-least-once`, a letter that expires while the binding is gone may be dropped.
 """
 
 import random
@@ -19,13 +20,13 @@ from tests.sim.features.base import FeaturePublisher, Plain
 if TYPE_CHECKING:
     from tests.sim.run import Run
 
-EXCHANGE = "amq.direct"
 CHANGE_MS_MAX = 400
 
 
 class StrandedLetters(Plain):
     """By default, or with x-dead-letter-strategy: at-least-once."""
 
+    exchange = "amq.direct"
     name = "stranded"
     reasons = ("expired",)
 
@@ -39,6 +40,8 @@ class StrandedLetters(Plain):
         arguments: Table = {"x-message-ttl": self.rng.choice((0, 20))}
         if self.run.is_upgraded or self.rng.random() < 0.5:  # the default of older releases drops them
             arguments["x-dead-letter-strategy"] = "at-least-once"
+        elif not self._has_full_target:
+            self.run.history.may_lose[self.name] = None
         return arguments
 
     def queues(self) -> dict[str, Table]:
@@ -49,7 +52,7 @@ class StrandedLetters(Plain):
                 "x-overflow": "reject-publish",
             }
         else:
-            queues[self.name]["x-dead-letter-exchange"] = EXCHANGE
+            queues[self.name]["x-dead-letter-exchange"] = self.exchange
             self.run.history.rerouted_copies = self._rerouted_copies
         return queues
 
@@ -93,7 +96,7 @@ class StrandedLetters(Plain):
 
     def _set_bound(self, *, is_bound: bool) -> None:
         change, name = changes.bind_queue if is_bound else changes.unbind_queue, self.dead_letter_queue
-        self._submit(change(0, "/", name, EXCHANGE, name, {}, 0))
+        self._submit(change(0, "/", name, self.exchange, name, {}, 0))
 
     def _submit(self, change: tuple[bytes, ...]) -> None:
         if running := self.run.cluster.running():

@@ -108,7 +108,7 @@ def test_letter_arrives_once_if_its_leader_dies_before_it_reports_the_arrival(is
     survivor = known_leader(cluster.cores[1], METADATA_GROUP)  # so an unbinding needs no election
     client = client_of(cluster, survivor)
     declare(cluster, client, "dead", durable=True)
-    arguments = EXPIRING | {"x-dead-letter-exchange": "amq.direct"}
+    arguments = EXPIRING | {"x-dead-letter-exchange": "amq.direct", "x-dead-letter-strategy": "at-least-once"}
     declare(cluster, client_of(cluster, survivor % 3 + 1), "q", arguments, durable=True)
     leader = known_leader(cluster.cores[1], record_of(cluster).group)
     assert leader != survivor

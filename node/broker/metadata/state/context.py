@@ -43,6 +43,7 @@ class MetadataContext(SelfSizing):
         former.traced.clear()
         former.traced.update(self.traced)
         self.traced = former.traced
+        self.routes_version.on_opening = former.routes_version.on_opening
         for host in former.vhosts.values():
             host.discard()
 

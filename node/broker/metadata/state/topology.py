@@ -52,6 +52,7 @@ class Topology(MetadataPart):
         self.on_put: list[Callable[[QueueRecord], None]] = []  # each gets a new or changed queue
         self.on_dropping: list[Callable[[int], Steps[None]]] = []  # each gets the uid of a queue that will go
         self.on_drop: list[Callable[[int], None]] = []  # each gets the uid of a queue that is gone
+        self.on_opening = context.routes_version.on_opening
 
     @property
     def has_event_bindings(self) -> bool:
@@ -216,6 +217,10 @@ class Topology(MetadataPart):
     def key_indexes(self, vhost: str, exchange: str) -> tuple[KeyIndex, ...] | None:
         """See `Vhost.key_indexes`. The exchange must exist. They hold until `routes_version` changes."""
         return self._vhosts[vhost].key_indexes(exchange)
+
+    def exchanges_behind(self, vhost: str, exchange: str) -> list[str] | None:
+        """See `Vhost.exchanges_behind`. The vhost must exist."""
+        return self._vhosts[vhost].exchanges_behind(exchange)
 
     def may_lead_to(self, vhost: str, exchange: str) -> bool:
         """Whether a message can come to a predeclared exchange from another one."""

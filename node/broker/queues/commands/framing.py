@@ -125,6 +125,7 @@ class CommandKind(IntEnum):
     EVICT = 96
     SKIP_NUMBERS = 97
     REPORT_UNSENT = 98
+    DROP_UNROUTABLE_LETTERS = 99
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -145,6 +146,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.SET_ASIDE_DEAD_LETTERS,
         CommandKind.DEAD_LETTERS_RETRIED,
         CommandKind.RELEASE_DEAD_LETTERS,
+        CommandKind.DROP_UNROUTABLE_LETTERS,
         CommandKind.DROP_OUTBOX,
         CommandKind.DROP_SOURCE,
         CommandKind.DROP_ALL_SOURCES,

@@ -28,3 +28,8 @@ def retried(uid: int, target: int, last: int, outcome: int, obstacle: int) -> Pa
 def release(uid: int, target: int) -> Parts:
     """Have the letters routed again that wait for a deleted target, or for `NO_TARGET`."""
     return frame(CommandKind.RELEASE_DEAD_LETTERS, U64_PAIR.pack(uid, target))
+
+
+def drop_unroutable(uid: int, last: int) -> Parts:
+    """Drop the `expired` and `maxlen` letters that wait for a route, up to number `last` (`Behaviour.RELEASE_1_4`)."""
+    return frame(CommandKind.DROP_UNROUTABLE_LETTERS, U64_PAIR.pack(uid, last))

@@ -4,6 +4,7 @@ from cluster.replication.steps import Steps
 from node.broker.queues.commands import Range
 from node.broker.queues.engine import Engine
 from node.broker.queues.ordering.kind import KeyedKind
+from node.broker.queues.state import packed
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
 from node.broker.queues.state.queue import Queue
@@ -40,6 +41,12 @@ class OutboxExits:
         else:
             self._queue.drop([each.run for each in letters], reason)
 
+    def add_forwarded_block(self, block: bytes) -> None:
+        """Dispose of packed letters that have gone by the dead letter exchange."""
+        count, size_bytes = packed.count_and_bytes(block)
+        self._queue.count_exit(Exit.FORWARDED, count, (), (block,))
+        self._queue.drop_blocks((block,), size_bytes)
+
     def finish(self, index: int) -> Steps[None]:
         """`index` is that of the present entry."""
         if not self._taken_back:
@@ -56,7 +63,7 @@ class OutboxExits:
             messages = [each for each in self._taken_back if not each.has_died]
             for letter in self._taken_back:
                 if letter.has_died:
-                    queue.outbox.append(letter._replace(target=0))
+                    queue.outbox.append(letter._replace(target=0).as_waited())
         if messages:
             yield from self._put_back(messages, index)
 

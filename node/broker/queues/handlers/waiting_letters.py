@@ -1,6 +1,7 @@
 """Applies what happens to the dead letters that wait: they are set aside, retried, released, bounded and dropped."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import batched
 from typing import Final
 
 from cluster.replication.state_machine import ApplyContext
@@ -11,13 +12,14 @@ from node.broker.queues.commands.framing import MalformedCommand, decode_exact, 
 from node.broker.queues.commands.waiting_letters import AWAITED_TARGET, RETRIED_STRUCT, SET_ASIDE_HEAD
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.outbox_exits import OutboxExits
-from node.broker.queues.state import packed
+from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import EXITS_FROM_OUTBOX, Exit
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import count_of, size_of
+from node.broker.queues.state.runs import Run, count_of, size_of
 from node.broker.queues.state.waiting_letters import (
     DELETED,
     NO_TARGET,
+    NOTHING,
     LineKey,
     LineKind,
     Obstacle,
@@ -89,6 +91,24 @@ def release(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: in
         yield from _make_due(engine, queue, waiting, waiting.keys_of(NO_TARGET))
     elif target in waiting.targets:
         yield from _give_up_target(engine, queue, waiting, target)
+    _finish(engine, queue)
+
+
+def drop_unroutable(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+    uid, last = decode_u64_pair(data, body, end)
+    if engine.version < Behaviour.RELEASE_1_4:
+        raise MalformedCommand
+    queue = _queue(engine, uid)
+    if queue is None or (waiting := queue.outbox.waiting) is None or queue.settings.keeps_every_dead_letter:
+        return
+
+    def runs() -> Iterator[Run]:
+        for key in waiting.oldest_first(_droppable(waiting.keys_of(NO_TARGET))):
+            if (first := waiting.lines[key].head[0]) > last:
+                return
+            yield waiting.take(key, last - first + 1).run
+
+    yield from _drop(engine, queue, runs(), Exit.UNROUTABLE)
     _finish(engine, queue)
 
 
@@ -164,7 +184,12 @@ def _remove_arrived(exits: OutboxExits, waiting: WaitingLetters, target: int, ou
     """Remove the letters of a target that no other target lacks."""
     for key in waiting.keys_of(target):
         last, letters = waiting.arrived_through(key), []
+        may_be_many = key.kind is LineKind.FAILED and outcome is Exit.FORWARDED
         while key in waiting.lines and (first := waiting.lines[key].head[0]) <= last:
+            if may_be_many and (block := waiting.take_block(key, last + 1)) is not None:
+                exits.add_forwarded_block(block)
+                yield
+                continue
             letters.append(waiting.take(key, last - first + 1))
             exits.note_numbers(first, first + count_of(letters[-1].run) - 1, outcome)
             if len(letters) == STEP_RUNS_MAX:
@@ -177,9 +202,15 @@ def _remove_arrived(exits: OutboxExits, waiting: WaitingLetters, target: int, ou
 def _make_due(engine: Engine, queue: Queue, waiting: WaitingLetters, keys: Iterable[LineKey]) -> Steps[None]:
     """Append the letters of these lines to the due ones, with new numbers: targets have forgotten the old ones."""
     moved: list[Range] = []  # their target is gone, so they will be taken back
-    for count, key in enumerate(waiting.oldest_first(keys), 1):
+    for count, (key, end) in enumerate(waiting.turns(keys), 1):
+        is_marked = key.kind is not LineKind.MOVED and engine.version >= Behaviour.RELEASE_1_4
+        if is_marked and (block := waiting.take_block(key, end)) is not None:
+            queue.outbox.append_waited_block(block)
+            engine.unsaved_runs += columns.record_count(block)
+            yield
+            continue
         first, letter = waiting.lines[key].head[0], waiting.take(key, _WHOLE_RUN)
-        queue.outbox.append(letter)
+        queue.outbox.append(letter.as_waited() if is_marked else letter)
         if key.kind is LineKind.MOVED:
             moved.append((first, first + count_of(letter.run) - 1))
         engine.unsaved_runs += 1
@@ -189,17 +220,28 @@ def _make_due(engine: Engine, queue: Queue, waiting: WaitingLetters, keys: Itera
 
 
 def _enforce_bound(engine: Engine, queue: Queue, waiting: WaitingLetters) -> Steps[None]:
-    """Drop the oldest letters that may be dropped. If the others alone reach the bound, publishers are held up."""
+    """Drop the oldest `expired` and `maxlen` letters beyond the bound. Up to release 1.3, all letters count."""
     if queue.settings.keeps_every_dead_letter or not waiting.is_at_bound():
         return
-    runs = []
-    for key in waiting.oldest_first([key for key in waiting.lines if key.kind is LineKind.DROPPABLE]):
-        if (excess := waiting.excess_in(key)) <= 0:
-            break
-        runs.append(waiting.take(key, excess).run)
-        engine.unsaved_runs += 1
-        if len(runs) == STEP_RUNS_MAX:
-            queue.drop(runs, Exit.WAITING_LIMIT)
-            runs = []
+    exempt = waiting.undroppable() if engine.version >= Behaviour.RELEASE_1_4 else NOTHING
+
+    def runs() -> Iterator[Run]:
+        for key in waiting.oldest_first(_droppable(waiting.lines)):
+            if (excess := waiting.excess_in(key, exempt)) <= 0:
+                return
+            yield waiting.take(key, excess).run
+
+    yield from _drop(engine, queue, runs(), Exit.WAITING_LIMIT)
+
+
+def _droppable(keys: Iterable[LineKey]) -> list[LineKey]:
+    return [key for key in keys if key.kind is LineKind.DROPPABLE]
+
+
+def _drop(engine: Engine, queue: Queue, runs: Iterator[Run], reason: Exit) -> Steps[None]:
+    """Dispose of runs in steps. Each leaves its line when the iterator yields it."""
+    for some in batched(runs, STEP_RUNS_MAX, strict=False):
+        queue.drop(list(some), reason)
+        engine.unsaved_runs += len(some)
+        if len(some) == STEP_RUNS_MAX:
             yield
-    queue.drop(runs, Exit.WAITING_LIMIT)

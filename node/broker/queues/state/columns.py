@@ -284,6 +284,24 @@ def with_columns(block: bytes, values: Sequence[int]) -> bytes:
     return b"".join([*head, block[lows_at:highs_at], limits, block[highs_at:start], limits, block[start:]])
 
 
+def without_last_column(block: bytes) -> bytes:
+    """Remove the last column, without decoding the block."""
+    layout, columns = _layout_of(block), block[4]
+    lows_at, highs_at = layout.minimums_offset, layout.minimums_offset + columns * _VALUE.size
+    head = block[:4], (columns - 1).to_bytes(), block[_HEAD.size : lows_at - 1]
+    limits = block[lows_at : highs_at - _VALUE.size], block[highs_at : layout.start - _VALUE.size]
+    end = len(block) - record_count(block) * block[lows_at - 1]
+    return b"".join([*head, *limits, block[layout.start : end]])
+
+
+def with_increment(block: bytes, field: int, amount: int) -> bytes:
+    """Add an amount to all values of one column, without decoding the block."""
+    changed, columns = bytearray(block), block[4]
+    for place, limit in zip((field, columns + field), bounds(block, field), strict=True):
+        _VALUE.pack_into(changed, _HEAD.size + columns + place * _VALUE.size, limit + amount)
+    return bytes(changed)
+
+
 def _layout_of(block: bytes) -> _Layout:
     return _layout(block[_HEAD.size : _HEAD.size + block[4]])
 

@@ -35,8 +35,16 @@ class DeathReason(IntEnum):
     HANDED_OVER = 7  # from a shared subscription to the queue of one member
     MOVED_DELAYED = 8  # like MOVED and REDRIVEN, for a message that is not due yet (`Behaviour.RELEASE_1_3`)
     REDRIVEN_DELAYED = 9
+    # Like the first four, for a letter that has waited and is due again (`Behaviour.RELEASE_1_4`).
+    WAITED_REJECTED = 17
+    WAITED_EXPIRED = 18
+    WAITED_MAXLEN = 19
+    WAITED_DELIVERY_LIMIT = 20
 
 
+WAITED_OFFSET: Final = DeathReason.WAITED_REJECTED - DeathReason.REJECTED
+DROPPABLE_REASONS: Final = (DeathReason.EXPIRED, DeathReason.MAXLEN)
+"""A time to live or a length limit has asked that these messages go, and no consumer has failed to handle them."""
 UNDELAYED_REASONS: Final = {
     DeathReason.MOVED_DELAYED: DeathReason.MOVED,
     DeathReason.REDRIVEN_DELAYED: DeathReason.REDRIVEN,
@@ -60,12 +68,25 @@ class DeadLetter(NamedTuple):
     @property
     def has_died(self) -> bool:
         """False: they were live messages when they were sent to their `target`."""
-        return self.reason < DeathReason.MOVED
+        return self.reason % WAITED_OFFSET < DeathReason.MOVED
 
     @property
     def due_ms(self) -> int:
         """0: they are not delayed."""
         return self.ts if self.reason in UNDELAYED_REASONS else 0
+
+    @property
+    def has_waited(self) -> bool:
+        """Whether they were set aside before they became due. They then go only to queues that last."""
+        return self.reason > WAITED_OFFSET
+
+    def as_waited(self) -> DeadLetter:
+        """The same letters for the dead letter exchange, marked as having waited."""
+        return self._replace(reason=DeathReason(self.reason % WAITED_OFFSET + WAITED_OFFSET))
+
+    def as_new(self) -> DeadLetter:
+        """The same letters with the reason for which they died, whether or not they have waited."""
+        return self._replace(reason=DeathReason(self.reason - WAITED_OFFSET)) if self.has_waited else self
 
 
 NumberedDeadLetter = tuple[int, DeadLetter]

@@ -5,7 +5,13 @@ from typing import Final
 
 from node.broker.queues.commands import Range, merge_ranges
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.dead_letter_outbox import COLUMN_COUNT, DeadLetter, DeathReason, LetterLine
+from node.broker.queues.state.dead_letter_outbox import (
+    COLUMN_COUNT,
+    WAITED_OFFSET,
+    DeadLetter,
+    DeathReason,
+    LetterLine,
+)
 from node.broker.queues.state.runs import COUNT, Run
 from node.broker.queues.state.waiting_letters import WaitingLetters
 
@@ -69,6 +75,15 @@ class DeadLetterOutbox(LetterLine):
         """Add packed runs of `count` messages as dead letters for the dead letter exchange, without unpacking them."""
         assert self is not NO_OUTBOX
         self.add_block(self.next_number, columns.with_columns(block, (reason, ts, 0)), size_bytes)
+        self.next_number += count
+
+    def append_waited_block(self, block: bytes) -> None:
+        """Add a block of waiting letters for the dead letter exchange, as `DeadLetter.as_waited`. It stays packed."""
+        marked = columns.with_increment(
+            columns.without_last_column(block), packed.RUN_COLUMN_COUNT, WAITED_OFFSET
+        )
+        count, size_bytes = packed.count_and_bytes(marked)
+        self.add_block(self.next_number, marked, size_bytes)
         self.next_number += count
 
     def note_taken_back(self, ranges: list[Range]) -> None:

@@ -30,7 +30,12 @@ from node.broker.queues.state.books import (
 )
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
-from node.broker.queues.state.dead_letter_outbox import UNDELAYED_REASONS, DeadLetter, DeathReason
+from node.broker.queues.state.dead_letter_outbox import (
+    UNDELAYED_REASONS,
+    WAITED_OFFSET,
+    DeadLetter,
+    DeathReason,
+)
 from node.broker.queues.state.dedup import NO_DEDUP_WINDOW, DedupWindow
 from node.broker.queues.state.delayed import NO_DELAYED, DelayedRuns
 from node.broker.queues.state.lane import BLOCK_RUNS, Lane, with_returns_counted
@@ -70,7 +75,9 @@ STEP_BLOCKS_MAX = 16
 DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
-_EXIT_BY_DEATH_REASON = {reason: Exit(UNDELAYED_REASONS.get(reason, reason)) for reason in DeathReason}
+_EXIT_BY_DEATH_REASON = {
+    reason: Exit(UNDELAYED_REASONS.get(reason, reason)) for reason in DeathReason if reason < WAITED_OFFSET
+}
 _EXITS_WITHOUT_UNIQUE_IDS: Final = EXITS_FROM_OUTBOX | {Exit.DUPLICATE}
 _NO_OBSERVER: Final = Observer()
 """Of a queue that is in no engine."""

@@ -17,9 +17,9 @@ from typing import Final, NamedTuple
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import (
     COLUMN_COUNT,
+    DROPPABLE_REASONS,
     RUNS_PER_BLOCK,
     DeadLetter,
-    DeathReason,
     LetterLine,
     NumberedDeadLetter,
     unpack_letters,
@@ -28,9 +28,14 @@ from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, last_part
 
 WAITING_MAX = 100_000
 WAITING_BYTES_MAX = 256 << 20
-"""The bound of one queue's waiting letters, and of their bodies. It is a part of the behaviour version."""
+"""The bound of one queue's `LineKind.DROPPABLE` letters, and of their bodies. It is a part of the behaviour version.
+
+With `at-least-once` it counts letters of all kinds, and holds up publishers.
+"""
 NO_TARGET: Final = 0
 """In place of a target's uid: what the letters without a route wait for."""
+ROUTE_WATCH: Final = (0, NO_TARGET)
+"""In place of a queue and its target: the letters without a route, of all queues of a group."""
 DELETED: Final = (1 << 63) - 1
 """As `Target.taken_through`: no letter waits for it any more."""
 WAITING_COLUMN_COUNT: Final = COLUMN_COUNT + 1
@@ -74,11 +79,34 @@ class Target(NamedTuple):
     since_ms: int
 
 
+class Amount(NamedTuple):
+    """A number of letters, and the size of their bodies."""
+
+    messages: int = 0
+    size_bytes: int = 0
+
+
+NOTHING: Final = Amount()
+
+
 class WaitingSummary(NamedTuple):
     """The letters that wait for one target, or for `NO_TARGET`. `oldest_ms` is when the first of them died."""
 
     target: int
     obstacle: int
+    messages: int
+    oldest_ms: int
+
+
+class WaitingOutline(NamedTuple):
+    """What a group notes of a queue's waiting letters, so that nobody needs a step for each queue to ask.
+
+    Args:
+        targets: those that lack some letter, and `NO_TARGET` if some have no route.
+        oldest_ms: when the first of them died.
+    """
+
+    targets: list[int]
     messages: int
     oldest_ms: int
 
@@ -107,6 +135,21 @@ class WaitingLine(LetterLine):
         run = super().take(limit)
         self.message_count -= run[COUNT]
         return run
+
+    def take_block(self, end: int) -> bytes | None:
+        """Remove and return the block that is next, if all its numbers are below `end`."""
+        if self._front or not self.blocks:
+            return None
+        block = self.blocks[0][1]
+        last_run = columns.record(block, columns.record_count(block) - 1)
+        if last_run[COLUMN_COUNT] + last_run[COUNT] > end:
+            return None
+        self._pop_block()
+        count, size_bytes = packed.count_and_bytes(block)
+        self.run_count -= columns.record_count(block)
+        self.message_count -= count
+        self.size_bytes -= size_bytes
+        return block
 
     @property
     def head(self) -> tuple[int, int]:
@@ -150,21 +193,17 @@ class WaitingLetters:
 
     # --- queries ---
 
-    def is_at_bound(self, share: float = 1) -> bool:
-        return self.message_count >= share * WAITING_MAX or self.size_bytes >= share * WAITING_BYTES_MAX
+    def is_at_bound(self, share: float = 1, exempt: Amount = NOTHING) -> bool:
+        """Whether the letters, apart from the `exempt` ones, have reached this share of the bound."""
+        return (
+            self.message_count - exempt.messages >= share * WAITING_MAX
+            or self.size_bytes - exempt.size_bytes >= share * WAITING_BYTES_MAX
+        )
 
-    def holds_up_publishers(self, *, keeps_all: bool) -> bool:
-        """Whether the letters that may not be dropped have reached the bound."""
-        if not self.is_at_bound():
-            return False
-        kept = [line for key, line in self.lines.items() if keeps_all or key.kind is not LineKind.DROPPABLE]
-        count = sum([line.message_count for line in kept])
-        return count >= WAITING_MAX or sum([line.size_bytes for line in kept]) >= WAITING_BYTES_MAX
-
-    @property
-    def oldest_ms(self) -> int:
-        """When the first of them died."""
-        return min([line.head[1] for line in self.lines.values()], default=0)
+    def undroppable(self) -> Amount:
+        """The letters that the bound never drops. They are a backlog like any other."""
+        lines = [line for key, line in self.lines.items() if key.kind is not LineKind.DROPPABLE]
+        return Amount(sum([line.message_count for line in lines]), sum([line.size_bytes for line in lines]))
 
     def keys_of(self, target: int) -> list[LineKey]:
         return sorted(self._keys_by_target.get(target, ()))
@@ -176,8 +215,11 @@ class WaitingLetters:
         taken = self._taken_through(target)
         return any(self.lines[key].last_number > taken for key in self._keys_by_target[target])
 
-    def awaited_targets(self) -> list[int]:
-        return list(filter(self.is_waiting_for, self._keys_by_target))
+    def outline(self) -> WaitingOutline:
+        targets = list(filter(self.is_waiting_for, self._keys_by_target))
+        return WaitingOutline(
+            targets, self.message_count, min([line.head[1] for line in self.lines.values()])
+        )
 
     def letters_for(self, target: int, after: int = 0) -> Iterator[NumberedDeadLetter]:
         """The letters that it lacks, in their order, behind the number `after`."""
@@ -217,6 +259,7 @@ class WaitingLetters:
     # --- changes ---
 
     def add(self, first: int, dead_letter: DeadLetter, targets: tuple[int, ...], *, is_partial: bool) -> None:
+        dead_letter = dead_letter.as_new()
         self._line(LineKey(targets, _kind_of(dead_letter), is_partial)).add(first, dead_letter)
         self.message_count += dead_letter.run[COUNT]
         self.size_bytes += dead_letter.run[COUNT] * dead_letter.run[TRAITS][SIZE]
@@ -244,22 +287,37 @@ class WaitingLetters:
             self.remove(key)
         return dead_letter._replace(run=run)
 
+    def take_block(self, key: LineKey, end: int) -> bytes | None:
+        """Remove and return the first letters of a line, if they are a packed block with numbers below `end`."""
+        line = self.lines[key]
+        count, size_bytes = line.message_count, line.size_bytes
+        block = line.take_block(end)
+        self.message_count -= count - line.message_count
+        self.size_bytes -= size_bytes - line.size_bytes
+        if not line.run_count:
+            self.remove(key)
+        return block
+
     def oldest_first(self, keys: Iterable[LineKey]) -> Iterator[LineKey]:
         """Yield the one of these lines that has the oldest letter, until all are empty. The caller takes from it."""
+        return map(itemgetter(0), self.turns(keys))
+
+    def turns(self, keys: Iterable[LineKey]) -> Iterator[tuple[LineKey, int]]:
+        """Like `oldest_first`. With each line comes the number at which it is the turn of another."""
         heads = [(self.lines[key].head[0], key) for key in keys]
         heapq.heapify(heads)
         while heads:
             _, key = heapq.heappop(heads)
-            yield key
+            yield key, heads[0][0] if heads else self.lines[key].last_number + 1
             if key in self.lines:
                 heapq.heappush(heads, (self.lines[key].head[0], key))
 
-    def excess_in(self, key: LineKey) -> int:
-        """How many letters like the first of this line exceed the bound."""
+    def excess_in(self, key: LineKey, exempt: Amount) -> int:
+        """How many letters like the first of this line exceed the bound, which does not count the `exempt` ones."""
         size = self.lines[key].peek()[1].run[TRAITS][SIZE]
-        excess_bytes = self.size_bytes - WAITING_BYTES_MAX
+        excess_bytes = self.size_bytes - exempt.size_bytes - WAITING_BYTES_MAX
         by_bytes = 0 if excess_bytes <= 0 else -(-excess_bytes // size) if size else 1
-        return max(self.message_count - WAITING_MAX, by_bytes)
+        return max(self.message_count - exempt.messages - WAITING_MAX, by_bytes)
 
     def replace(self, key: LineKey, rest: WaitingLine) -> None:
         """Leave only these letters of a line, which may be none."""
@@ -328,5 +386,4 @@ class WaitingLetters:
 def _kind_of(dead_letter: DeadLetter) -> LineKind:
     if dead_letter.target:
         return LineKind.MOVED
-    is_droppable = dead_letter.reason in (DeathReason.EXPIRED, DeathReason.MAXLEN)
-    return LineKind.DROPPABLE if is_droppable else LineKind.FAILED
+    return LineKind.DROPPABLE if dead_letter.reason in DROPPABLE_REASONS else LineKind.FAILED

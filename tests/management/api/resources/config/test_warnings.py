@@ -36,7 +36,8 @@ def with_jobs(api: ApiDriver, definition: dict[str, Any] | None = None, **argume
 
 LOSSES = [
     (None, {"max-length": 1}, "2 of its 3 messages are dropped at once"),
-    (DEAD, DEAD | {"max-length": 1}, "2 of its 3 messages are left waiting as dead letters"),
+    (DEAD, DEAD | {"max-length": 1}, "2 of its 3 messages are dropped at once; no queue takes"),
+    (None, {"dead-letter-exchange": "missing", "max-length": 1}, "2 of its 3 messages are left waiting"),
     (None, {"max-length-bytes": 4}, "max-length-bytes 4"),
     ({"max-length-bytes": 99}, {"max-length-bytes": 4}, "it has 12 bytes"),
     (REFUSING, {"max-length": 1}, "2 of its 3 messages are dropped"),
