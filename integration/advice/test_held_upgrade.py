@@ -37,7 +37,7 @@ def test_finish(operator: Operator) -> None:
         block.strip().removeprefix("warren ")
         for block in find_blocks("docs/operations/upgrade.md", "sh", "Hold the upgrade open")
     ]
-    new_rule = "policies set ids '^backlog$' dedup-by=id"
+    new_rule = "browse backlog --state waiting"
     assert "nothing was changed" in operator.fail(finish)
     texts = [
         operator.run(show),

@@ -56,6 +56,9 @@ def check(cluster: Cluster, release: str) -> None:
     has_links = release not in released_streams.RELEASES_WITHOUT
     states = ["paused", "running", "running"] if has_links else [] if release == "0.1.0" else ["paused"]
     assert wait_for(lambda: link_states(first) == states, READY_S_MAX)
+    for part in PARTS:  # first, because the dead letters that wait raise an alarm
+        if release not in part.RELEASES_WITHOUT:
+            part.check(third, 1)
     check_upgraded(cluster)
     if has_links:
         released_streams.check(third, 1)
@@ -64,9 +67,6 @@ def check(cluster: Cluster, release: str) -> None:
         assert wait_for(lambda: link_states(first) == ["running"], READY_S_MAX)
     if release not in released_mqtt.RELEASES_WITHOUT:
         released_mqtt.check([port(node) for node in cluster.nodes], [0])
-    for part in PARTS:
-        if release not in part.RELEASES_WITHOUT:
-            part.check(third, 1)
 
 
 def has_reached(node: Node, number: int) -> bool:
