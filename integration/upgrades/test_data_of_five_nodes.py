@@ -66,6 +66,7 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     def states() -> list[tuple[str, list[object]]]:
         return [(each["version"], each["alarms"]) for each in (node.status() for node in cluster.nodes)]
 
+    released_letters.check(cluster.nodes[-1], 1)  # first, because they raise an alarm
     assert wait_for(lambda: states() == [(present.__version__, [])] * len(cluster.nodes), READY_S_MAX), (
         states()
     )
@@ -75,7 +76,6 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     released_records.check(cluster.nodes[-1], 1)
     released_task_queues.check(cluster.nodes[-1], 1)
     released_ids.check(cluster.nodes[-1], 1)
-    released_letters.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 
