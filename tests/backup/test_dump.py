@@ -74,8 +74,8 @@ def test_every_queue_of_each_release_is_dumped_whole(dump: Dump, file: Path, bac
         code, error = dump(backup, queue.name, "--vhost", queue.vhost, "--identity", IDENTITY)
         assert code == 0, error
         ready, unacked, _ = shards[queue.group].counts(queue.uid)
-        delayed, _ = shards[queue.group].waiting(queue.uid)
-        held = ready + delayed if queue.settings.is_stream else ready + unacked + delayed
+        delayed, dead_letters = shards[queue.group].waiting(queue.uid)
+        held = ready + delayed if queue.settings.is_stream else ready + unacked + delayed + dead_letters
         assert len(payloads(file)) == held, queue.name
         if queue.vhost == "shop" and queue.name in unseen:
             assert payloads(file) == unseen.pop(queue.name)

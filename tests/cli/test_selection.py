@@ -1,6 +1,7 @@
 """The commands that select messages go through all pages, and say truly what they have done and left."""
 
 import json
+from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -25,6 +26,16 @@ def test_messages_that_are_left_are_a_failure(peer: type[Peer], capsys: Capture)
     out, err = capsys.readouterr()
     assert out == "6 messages removed from orders\n"
     assert "3 selected messages left in orders: 2 held by consumers" in err
+
+
+def test_dump_fails_at_a_node_that_would_leave_out_waiting_dead_letters(
+    peer: type[Peer], capsys: Capture, tmp_path: Path
+) -> None:
+    answer(peer, {"type": "classic", "waiting_dead_letters": {"messages": 2}})
+    peer.responses.append((400, '{"reason": "no such state"}'))
+    assert main(["dump", "orders", str(tmp_path / "saved")]) == 1
+    assert "would lack the waiting dead letters" in capsys.readouterr().err
+    assert "state=waiting" in peer.requests[1] and not list(tmp_path.iterdir())
 
 
 def test_nothing_is_left_when_the_count_is_reached(peer: type[Peer]) -> None:

@@ -280,9 +280,11 @@ def browsed_letters(letters: Iterable[NumberedDeadLetter], state: MessageState) 
     if state == MessageState.OUTBOX:
         return [browsed_run((0, 0, first, *each.run[:3]), state, each.run) for first, each in letters]
     return [
-        BrowsedRun((0, 0, first, *run[:3]), state, run[COUNT], returns_of(run), 0, ts, reason)
-        for first, (reason, ts, run, target) in letters
-        if not target
+        browsed_run((0, 0, first, *each.run[:3]), state, each.run, each.ts)._replace(
+            expires_ms=0, death_reason=each.as_new().reason
+        )
+        for first, each in letters
+        if not each.target
     ]
 
 

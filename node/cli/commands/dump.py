@@ -87,10 +87,19 @@ class _Source:
 
     def pages(self) -> Iterator[list[DumpedMessage]]:
         query = _query_of(self._options)
-        is_stream = self._api.get(*self._path, columns="type")["type"] == "stream"
-        if is_stream and _adds_delayed(query):
+        queue = self._api.get(*self._path, columns="type,waiting_dead_letters")
+        if queue["type"] == "stream" and _adds_delayed(query):
             return self._stream_pages(query)
+        if "waiting_dead_letters" in queue and query.keys().isdisjoint(("state", "ids")):
+            self._require_letters()
         return self._read(query)
+
+    def _require_letters(self) -> None:
+        """A node of release 1.3 would leave waiting dead letters out without a word, but it refuses their state."""
+        try:
+            self._fetch(state="waiting", count="1")
+        except RequestError as error:
+            raise RequestError(f"the dump would lack the waiting dead letters: {error}") from None
 
     def _stream_pages(self, query: Mapping[str, Any]) -> Iterator[list[DumpedMessage]]:
         """The retained messages, and then the delayed ones.

@@ -15,7 +15,7 @@ from node.cli.selection import PAGE_MESSAGES_MAX, add_filters, change_selection
 WHY_LEFT = {
     "unacked": "held by consumers: close their connections, and repeat the command",
     "leaving": "being forwarded as dead letters: repeat the command for those that then wait",
-    "waiting": "waiting as dead letters: bring them back with warren redrive --state waiting",
+    "waiting": "waiting as dead letters, which get no new time: redrive them first",
     "left": (
         "without a queue to go back to, or with an x-death from a publisher, another virtual host or another broker: "
         "send them on with warren move --to QUEUE"

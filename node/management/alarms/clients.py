@@ -84,14 +84,21 @@ def check_waiting_letters(context: AlarmContext) -> Iterator[Finding]:
         return
     problem, remedy = explain(record, Cause(*stats.causes[0]))
     where = f"{'queue' if live else 'the deleted queue'} {record.name!r} of vhost {record.vhost!r}"
-    discard = "purge the queue that they wait in" if live else "delete their target"
+    if live is None:
+        way_out = "To discard the letters instead, delete their target"
+    elif live.exclusive:
+        way_out = "To discard the letters instead, purge the queue that they wait in"
+    else:
+        way_out = (
+            "You can also move or remove the letters: select the queue's messages in the state 'waiting'"
+        )
     told = mention("queue", f"{where}, because {problem}: {remedy}", vhost=record.vhost, name=record.name)
     notes = ["Its publishers are held up."] if is_held else []
     if ranked[1:]:
         notes.append(f"Other queues with waiting dead letters: {len(ranked) - 1:,}.")
     yield Finding(
         f"{count:,} dead {'letter waits' if count == 1 else 'letters wait'} in " + told + ".",
-        " ".join([*notes, f"To discard the letters instead, {discard}"]),
+        " ".join([*notes, way_out]),
     )
 
 

@@ -37,9 +37,9 @@ export function sizeOf(selection: MessageSelection): number {
  * Ids also keep out a message that only comes to match later, as when its consumer returns it. Many are only counted.
  */
 export async function selectMatches(
-  queue: QueueName, filters: Filters, until: string | undefined, signal: AbortSignal, onProgress: (count: number) => void,
+  queue: QueueName, filters: Filters, until: string, signal: AbortSignal, onProgress: (count: number) => void,
 ): Promise<MessageSelection> {
-  const reading = { until, truncate: 0, ...(until === undefined ? { count: Infinity } : { count: IDS_MAX, order: "log" as const }) };
+  const reading = { until, truncate: 0, count: IDS_MAX, order: "log" as const };
   let ids = new Set<string>();
   let hasMore = false;
   for await (const { messages, next } of search(queue, filters, reading, signal)) {
@@ -47,7 +47,7 @@ export async function selectMatches(
     hasMore = next !== null;
     onProgress(ids.size);
   }
-  if (!hasMore || until === undefined) return { ids };
+  if (!hasMore) return { ids };
   let count = 0;
   let from: string | undefined;
   do {

@@ -29,8 +29,8 @@ export interface MessagePage {
   messages: Message[];
   /** The cursor of the next page; null at the end. */
   next: string | null;
-  /** Keeps later messages out of another request. It is missing until all nodes have release 1.3. */
-  until?: string;
+  /** Keeps later messages out of another request. */
+  until: string;
   /** Messages that may match, and that no replica could read. */
   unreadable: number;
 }
@@ -61,7 +61,7 @@ export interface Reading {
  * One request searches only some thousand messages, so an empty answer does not mean that nothing matches.
  */
 export async function* search(queue: QueueName, filters: Filters, reading: Reading, signal: AbortSignal): AsyncGenerator<MessagePage> {
-  let found: MessagePage = { messages: [], next: reading.from ?? "", unreadable: 0 };
+  let found: MessagePage = { messages: [], next: reading.from ?? "", until: "", unreadable: 0 };
   while (found.next !== null && found.messages.length < reading.count) {
     const count = Math.min(reading.count - found.messages.length, REQUEST_COUNT_MAX);
     const query = { ...toQuery(filters), ...reading, from: found.next, count };

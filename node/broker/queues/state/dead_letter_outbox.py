@@ -125,7 +125,8 @@ class LetterLine:
 
     def parts(self) -> list[LinePart]:
         """Its letters in their order, for work in steps. Later changes of the line leave the result alone."""
-        return [part for part in (self._front[::-1], *self.blocks, self._tail[:]) if part]
+        parts: list[LinePart] = [self._front[::-1], *self.blocks, self._tail[:]]
+        return [part for part in parts if part]
 
     def letters_in(self, part: LinePart) -> list[NumberedDeadLetter]:
         return part if isinstance(part, list) else self._unpack(*part)

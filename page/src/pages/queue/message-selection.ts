@@ -17,7 +17,7 @@ export interface SelectedMessages extends State {
   /** null: single messages cannot be selected now. */
   select: ((id: string, isSelected: boolean) => void) | null;
   /** `until` is that of the page which the user sees. */
-  selectAll: (until: string | undefined) => void;
+  selectAll: (until: string) => void;
   clear: () => void;
 }
 
@@ -38,7 +38,7 @@ export function useSelectedMessages(queue: QueueName, filters: Filters, generati
     setState(NONE);
   }
 
-  function selectAll(until: string | undefined) {
+  function selectAll(until: string) {
     const { signal } = (counting.current = new AbortController());
     const show = (next: Partial<State>) => signal.aborted || setState({ ...NONE, ...next });
     show({ isAll: true, counted: 0 });

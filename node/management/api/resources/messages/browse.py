@@ -283,8 +283,8 @@ async def _can_select_letters(request: ApiRequest, record: QueueRecord, params: 
         await request.require(Capability.SELECTED_LETTERS)
     except PreconditionFailed as error:
         raise PreconditionFailed(
-            f"the waiting dead letters of queue {record.name!r} cannot be selected yet, and {error}."
-            " To leave them out, select the state ready, unacked or delayed"
+            f"the waiting dead letters of queue {record.name!r} cannot be selected yet: {error.text};"
+            " to leave them out, select the state ready, unacked or delayed"
         ) from None
     return True
 

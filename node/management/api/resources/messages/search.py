@@ -145,7 +145,7 @@ class Cursor(NamedTuple):
         number: the 1-based rank of the next ready message. 0: it is not known.
         position: see `browse`.
         is_by_place: the walk in the queue's order is over. Of `position`, only the place says where to go on.
-        behind: see `browse`. Only a search with an end has it, because no node before release 1.3 can read it.
+        behind: see `browse`. Only a search with an end has it.
     """
 
     state: MessageState

@@ -21,8 +21,9 @@ from node.management.api.resources.topology.queues import (
     queue_subject,
 )
 from node.management.interfaces import UnansweredError
+from node.management.queries import read_row
 from node.management.stats.queue_reader import read_queues
-from node.management.waiting_letters import show_waiting
+from node.management.waiting_letters import WaitingStats
 from node.session.topology import declare
 
 
@@ -64,8 +65,7 @@ class QueueContentsDryRun(Resource, path="dry-run/queues/{vhost}/{queue}/content
             raise UnansweredError(f"no replica of queue {record.name!r} responds")
         removed = stats.ready
         if stats.waiting_letters:
-            causes = show_waiting(record, stats.waiting_letters)["waiting_dead_letters"]["causes"]
-            removed += sum([cause["messages"] for cause in causes])
+            removed += read_row(WaitingStats, stats.waiting_letters).messages
         # The end is read after the count, so it covers all that were counted.
         generation, end = await _end_of(request, record)
         bound = PurgeBound(generation, end, stats.ready)

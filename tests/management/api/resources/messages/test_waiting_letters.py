@@ -9,6 +9,7 @@ from node.broker.version import Capability
 from node.management import administration
 from node.message.dumped import DumpedMessage, unpack_messages
 from node.message.records import read_record
+from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from tests.management.api.client import ApiDriver
 from tests.management.api.resources.messages.operations import (
     MESSAGES,
@@ -98,6 +99,13 @@ def test_dump_has_all_that_a_purge_drops(api: ApiDriver) -> None:
     assert api("DELETE", "queues/%2F/jobs/contents?count=true").json == {"removed": len(saved)}
 
 
+def test_dry_run_of_a_purge_counts_the_letters_of_more_causes_than_are_shown(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("node.management.waiting_letters.CAUSES_MAX", 0)
+    assert api("DELETE", "dry-run/queues/%2F/jobs/contents").json["removed"] == len(LETTERS) + 1
+
+
 def test_only_the_selected_ones_are_removed_and_the_others_still_arrive(api: ApiDriver) -> None:
     assert in_pages(api, "delete", {"ids": [each["id"] for each in browse(api)[2::2]]}) == {"deleted": 3}
     api("PUT", "exchanges/%2F/missing", {"type": "fanout", "durable": True})
@@ -151,6 +159,18 @@ def test_message_that_dies_between_two_pages_is_still_covered(api: ApiDriver) ->
     reject(api, 2)
     assert in_pages(api, "delete", {"from": first["next"]}) == {"deleted": len(LETTERS) + 2}
     assert texts(api) == []
+
+
+def test_those_that_are_being_forwarded_are_saved_but_left(
+    api: ApiDriver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(DeadLetterForwarder, "forward", lambda *_: None)
+    api("PATCH", "queues/%2F/jobs", {"arguments": {"x-dead-letter-exchange": "other"}})
+    api.alone.wait(10)
+    shown = [(each["state"], deaths(each)) for each in browse(api)[1:]]
+    assert shown == [("leaving", [("jobs", "rejected", 1)])] * len(LETTERS)
+    assert len(dumped(api)) == len(LETTERS) + 1
+    assert in_pages(api, "delete", {}) == {"deleted": 1, "leaving": len(LETTERS)}
 
 
 def test_reschedule_says_that_it_leaves_them(api: ApiDriver) -> None:
