@@ -3,14 +3,18 @@
 import pytest
 
 from node.limits import HANDSHAKE_TIMEOUT_MS
+from node.session.delivery.read_ahead import UNSENT_MS_MAX
 from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.driver import Dialect, Message
 from tests.contract.drivers import main_dialects
+from tests.contract.fixtures import subscriber_under
 from tests.node.parts import session_options_of
 
 pytestmark = pytest.mark.rotates("dialect", 2)
+
+__all__ = ["subscriber_under"]
 
 MIB = 1 << 20
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": 256 << 10}
@@ -31,6 +35,23 @@ def test_slow_reader_is_sent_little_and_later_gets_all(broker: Broker, sees) -> 
         slow.ack()
     assert len(slow.messages) == 60
     sees("it reads slowly", slow)
+
+
+@pytest.mark.each_choice
+@pytest.mark.parametrize(("rule", "left"), [({"max-length": 3}, 3), ({"message-ttl": 500}, 0)], ids=str)
+def test_rules_of_the_queue_hold_for_what_a_stalled_reader_was_not_sent(
+    broker: Broker, subscriber_under, rule, left
+) -> None:
+    stalled, publisher = subscriber_under(rule), broker.client()
+    stalled.link.set_reading(is_reading=False)
+    publisher.publish(body=bytes(2 * MIB))
+    for number in range(6):
+        publisher.publish(body=b"%d" % number)
+    broker.wait(UNSENT_MS_MAX + 100)
+    stalled.link.set_reading(is_reading=True)
+    broker.wait()
+    publisher.publish(body=b"later")
+    assert stalled.bodies[1:] == [*[b"3", b"4", b"5"][:left], b"later"]
 
 
 def test_client_that_reads_nothing_is_cut_off_when_memory_is_short(start, sees, caplog, monkeypatch) -> None:

@@ -383,7 +383,7 @@ class Loopback:
         return bool(passed or asked)
 
     def _output(self) -> bool:
-        outputs = self.frontend.take_output()
+        submitted, outputs = self.submitted, self.frontend.take_output()
         for output in outputs:
             if isinstance(output, ClientsClosed):
                 continue
@@ -415,4 +415,4 @@ class Loopback:
                     is_right = password == user and self.metadata.accounts.user(user) is not None
                     answer = Identity(user) if is_right else BAD_CREDENTIALS
                     self.frontend.login_result(conn, self.tokens.get(password, answer))
-        return bool(outputs) or any(self.frontend.left_over)
+        return bool(outputs) or self.submitted > submitted or any(self.frontend.left_over)

@@ -244,9 +244,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def free(self, *, is_awaited: bool) -> None:
         """Release what the channel holds, here and in the groups. If `is_awaited`, their replies count as in flight."""
         session = self.session
-        if self.limit is not None:
+        if isinstance(self.limit, ClientCredit):
             session.context.timers.drop(self.limit)
-            self.limit = None
+        self.limit = None
         session.context.closes.work += 1 + len(self.consumers)
         leaving: dict[int, list[bytes]] = {}  # by group
         for consumer in self.consumers.values():

@@ -139,7 +139,7 @@ class ClientCredit:
         if self._link.sendable:
             self.credited_ms = self._session.node.clock.now_ms
         self._widen_window(consumer)
-        if consumer.read_ahead.count:
+        if consumer.read_ahead.count or consumer.slow_start is not None:
             consumer.flush()
             if consumer.writer is None:
                 return
@@ -219,11 +219,10 @@ class ClientCredit:
     def _advance(self, consumer: ClientConsumer) -> None:
         """Go on with a drain, and keep polling while the consumer may get messages that it cannot send."""
         link = self._link
+        awaits_socket = consumer.read_ahead.count or (consumer.slow_start and not self._session.writable)
         if link.is_draining and not link.credit:
             self._end_drain(consumer)
-        elif (
-            link.is_draining and link.sendable and not (self._awaits_drain_reply or consumer.read_ahead.count)
-        ):
+        elif link.is_draining and link.sendable and not (self._awaits_drain_reply or awaits_socket):
             self._session.requests.run(self._drain_round, consumer, session=self._session)
         self._had_credit = link.credit > 0
         if consumer.state is not NO_CREDIT and (link.is_draining or not link.sendable):
@@ -249,7 +248,7 @@ class ClientCredit:
         )
         if may_go_on or consumer.read_ahead.count or not (self._link.is_draining and is_current):
             self._advance(consumer)
-        elif pending is PendingSupply.COMING:
+        elif pending is PendingSupply.COMING or (pending is PendingSupply.HELD and consumer.slow_start):
             self._poll()
         elif pending is PendingSupply.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1

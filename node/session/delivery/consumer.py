@@ -5,6 +5,7 @@ The other messages wait as slices, which are references into the log. So a slow 
 A group learns of an ack only when it is committed. So it assigns to a fast consumer more than its prefetch
 (`node.broker.queues.read_ahead`). The rest waits in the read-ahead buffer here, and an ack lets it go out at once.
 When others could have these messages, or when they have waited for too long, they go back to the queue: a rewind.
+So do messages within the window that the client has not taken after `UNSENT_MS_MAX`; see slow_start.py.
 
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so it is batched.
 
@@ -27,6 +28,7 @@ from node.session.delivery.locator import Locator
 from node.session.delivery.progress import AckProgress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join_records
+from node.session.delivery.slow_start import SlowStart
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
@@ -204,7 +206,7 @@ class Consumers:
         assigned_since_tick: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
         unreported: consumers whose quick clients may yet take their messages: the id after these, and since when.
-        waiting: consumers that may have read ahead.
+        waiting: consumers that may have unsent messages, or whose `SlowStart` may be about to end.
     """
 
     __slots__ = (
@@ -270,11 +272,10 @@ class Consumers:
         )
 
     def tick(self) -> None:
-        """Return the read-ahead of slow clients, submit batched acks, and retry entries that could not be read."""
+        """Return the unsent messages of slow clients, submit batched acks, and retry entries that could not be read."""
         now_ms = self.node.now_ms()
         for consumer in list(self.waiting):
-            if not consumer.read_ahead.count or consumer.read_ahead.is_stale(now_ms):
-                consumer.return_read_ahead()
+            consumer.tick(now_ms)
         for consumer in list(self.unreported):
             if not consumer.report_unsent():
                 self.unreported.pop(consumer, None)
@@ -336,6 +337,7 @@ class ClientConsumer:
         is_ordered: see `Deliver`.
         may_be_scheduled: its queue has had limits or keys, or may have got them. Only then are `settings` looked up.
         cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
+        slow_start: it has fallen behind, and that bounds its window too. Flush it even if it has no messages.
         needs_each_slice: what it sends depends on the place of a message, so `flush` never joins its slices.
     """
 
@@ -361,6 +363,7 @@ class ClientConsumer:
         "prefetch",
         "progress",
         "read_ahead",
+        "slow_start",
         "state",
         "tag",
         "uid",
@@ -400,6 +403,7 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.cap = UNLIMITED
+        self.slow_start: SlowStart | None = None
         self._oversized_delivery_id = 0  # of a delivery that is too large for any portion
         self._runs = 0  # it held no more at the last `take_run_growth`
         self._joined_runs = 0  # its read-ahead has at most so many more runs than slices
@@ -451,6 +455,11 @@ class ClientConsumer:
         return not (self.reads_stream or (self.may_be_scheduled and self.settings.key_delivery_rate))
 
     @property
+    def has_inherited_unsent(self) -> bool:
+        """Whether an earlier connection may have begun to send its next message. Then that cannot go back."""
+        return False
+
+    @property
     def capped_window(self) -> int:
         """Its window in the group; 0: any number."""
         return self.window if self.cap == UNLIMITED else window_of(self.window, self.cap)
@@ -484,6 +493,8 @@ class ClientConsumer:
         self._low_water = buffer.count // 2
         if self.may_be_scheduled and buffer.count:
             self._consumers.blocked.setdefault(self)
+        if buffer.count and not (self.no_ack and self.reads_stream):
+            self._consumers.waiting[self] = None
         if self.no_ack:
             return
         node = self._consumers.node
@@ -493,8 +504,6 @@ class ClientConsumer:
             )
         else:  # the client may have been idle, so this time says nothing about its rate
             self._ack_rate.start = (self._settled_count, node.clock.now_ms)
-        if buffer.count:
-            self._consumers.waiting[self] = None
 
     def takes_shared(self) -> bool:
         """Whether `send_shared` may do for new messages what `deliver` does."""
@@ -548,6 +557,8 @@ class ClientConsumer:
             return False
         if not self._consumers.output_budget.may_send(session) and not (portion := self._overdraft(session)):
             session.stalled[self.id] = self
+            if self.slow_start is not None and not session.unread_bytes:  # it may get an overdraft
+                self._widen(self.slow_start, session, has_credit=limit is None or limit.credit > 0)
             return False
         credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
         # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
@@ -597,6 +608,8 @@ class ClientConsumer:
             self._stall(session)
         elif session.stalled or limit is not None:
             self._rest(session, limit)
+        if self.slow_start is not None:
+            self._widen(self.slow_start, session, has_credit=credit > 0)
         return has_sent
 
     def _write_joined(self, writer: DeliveryWriter, first: Slice, credit: int) -> tuple[Slice, int] | None:
@@ -685,6 +698,8 @@ class ClientConsumer:
         self._batched_acks += count
         left = self.read_ahead.count - count
         window = self.window if 0 < self.window < self.cap else self.cap
+        if self.slow_start is not None and self.slow_start.window < window:
+            window = self.slow_start.window or UNLIMITED  # acks do not reopen a closed window
         if left > self._low_water or window == UNLIMITED:
             return False
         held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
@@ -729,7 +744,6 @@ class ClientConsumer:
             needs_reply: the group waits for the rewind, so submit it even if there is nothing to return.
             is_all: return all unsent messages, also those for which the client has credit.
         """
-        self._consumers.waiting.pop(self, None)
         credit = max((self.window or UNLIMITED) - self.unacked, 0)
         kept = 0 if is_all or self.state is NO_CREDIT else credit
         if self.read_ahead.count > kept or needs_reply:
@@ -755,6 +769,66 @@ class ClientConsumer:
         self._consumers.node.submit(self.group, command)
         self.has_unsent = False
         self.report_unsent()
+
+    # Messages that the client does not take
+
+    def tick(self, now_ms: int) -> None:
+        """Return the messages that have waited for too long. Call this while it is among `Consumers.waiting`."""
+        buffer, waiting = self.read_ahead, self._consumers.waiting
+        if not buffer.count:
+            waiting.pop(self, None)
+            if self.slow_start is not None:
+                self.flush()
+        elif buffer.is_stale(now_ms) and not self.has_inherited_unsent:
+            self.return_read_ahead()
+            if self.reads_stream or self.writer is None:
+                waiting.pop(self, None)
+            elif buffer.is_overdue(now_ms):
+                self._fall_behind(self.writer.limit)
+
+    def _fall_behind(self, limit: SharedCredit | None) -> None:
+        """Return all unsent messages to their queue, and begin a slow start."""
+        awaits_entry = self.id in self._consumers.awaiting and not self.read_ahead.has_moved
+        lacks_credit = limit is not None and limit.credit <= 0
+        keeps_turn = lacks_credit and self.may_be_scheduled and self.settings.key_delivery_rate
+        if awaits_entry or keeps_turn:
+            return
+        slow_start = self.slow_start = self.slow_start or SlowStart()
+        slow_start.close()
+        if limit is not None and limit.is_exhausted and self.state is ACTIVE:
+            self._advance(slow_start)  # so that it gets a message when it is its turn for the credit
+            limit.suspend_window(self)
+        else:
+            self._submit(self._with_rewind(commands.resize_window(self.id, 0), 0))
+            self.flush()
+
+    def _widen(self, slow_start: SlowStart, session: ClientConnection, *, has_credit: bool) -> None:
+        """Go on with a slow start if the client could take more messages than it has, or end it."""
+        if not session.writable and self.writer is not None:
+            session.stalled[self.id] = self
+        if self.read_ahead.count or not (has_credit and session.writable and self.state is ACTIVE):
+            slow_start.note_busy()
+            return
+        before, node = self.open_window, self._consumers.node
+        self._advance(slow_start)
+        if self._pending_rewinds:
+            slow_start.note_busy()
+        is_wide_open = 0 < self.window <= slow_start.window
+        if is_wide_open or slow_start.has_caught_up(now_ms=node.now_ms(), round_ms=node.round_ms(self.group)):
+            self.slow_start = None
+        else:
+            self._consumers.waiting[self] = None
+        if self.open_window != before:
+            self._submit(commands.resize_window(self.id, self.open_window))
+
+    def _advance(self, slow_start: SlowStart) -> None:
+        node = self._consumers.node
+        slow_start.advance(
+            sent=self.sent_count,
+            unacked=self.unacked,
+            now_ms=node.now_ms(),
+            round_ms=node.round_ms(self.group),
+        )
 
     # Messages that wait for `SharedCredit`
 
@@ -834,6 +908,8 @@ class ClientConsumer:
             self._transition("resize")
             self.window = window
             self._submit_window(window or commands.UNLIMITED_WINDOW)
+            if self.slow_start is not None:
+                self._consumers.waiting[self] = None
 
     def full_window(self, *, is_scheduled: bool) -> int | None:  # noqa: ARG002 - for subclasses
         """Its window while there is shared credit. None: leave the window as it is."""
@@ -853,7 +929,7 @@ class ClientConsumer:
         """Submit a smaller window, and keep what the group has assigned."""
         if self.state is ACTIVE and 0 < window < self.window and not self.depth:
             self.window = window
-            self._submit(commands.resize_window(self.id, self.capped_window))
+            self._submit(commands.resize_window(self.id, self.open_window))
 
     def set_window_cap(self, cap: int) -> None:
         """What the group has assigned within the window stays. One without credit gets its cap with its next window."""
@@ -864,7 +940,7 @@ class ClientConsumer:
         if self.depth and (is_changed or self.window + self.depth > cap):
             self.return_read_ahead(needs_reply=True)
         if is_changed:
-            self._submit(commands.resize_window(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
+            self._submit(commands.resize_window(self.id, self.open_window))
 
     def close_window(self) -> None:
         """Return all unsent messages, and get no new ones until `resize`."""
@@ -874,7 +950,7 @@ class ClientConsumer:
 
     def _submit_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
-        resize = commands.resize_window(self.id, size if size < self.cap else self.cap)
+        resize = commands.resize_window(self.id, self.open_window)
         self._submit(
             self._with_rewind(resize, kept) if self.read_ahead.count > kept or self.depth else resize
         )
@@ -883,7 +959,7 @@ class ClientConsumer:
         node = self._consumers.node
         if self.window + count > self.cap:
             count = max(self.cap - self.window, 0)
-        if count == self.depth or self.state is NO_CREDIT:
+        if count == self.depth or self.state is NO_CREDIT or self.slow_start is not None:
             return
         if count:
             # A client without read-ahead needs it soon: its next ack should find a message here.
@@ -896,8 +972,9 @@ class ClientConsumer:
 
     @property
     def open_window(self) -> int:
-        """The window to claim in the next shard; 0: it is closed."""
-        return 0 if self.state is NO_CREDIT else self.capped_window or commands.UNLIMITED_WINDOW
+        """Its window in the group, and the one to claim in the next shard; 0: it is closed."""
+        window = 0 if self.state is NO_CREDIT else min(self.window or UNLIMITED, self.cap)
+        return window if self.slow_start is None else min(window, self.slow_start.window)
 
     def relocate(self, places: list[Slice]) -> None:
         """Find the unsent messages in the next shard. It may lack some, as when a stream has dropped them."""

@@ -1,5 +1,7 @@
 """The consumer of a link, on the node of its client; see node/broker/queues/handlers/link_consumers.py."""
 
+from typing import override
+
 from node.broker.effects import Slice
 from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, origin_hash
 from node.broker.queues import commands
@@ -38,6 +40,11 @@ class LinkConsumer(ClientConsumer):
 
     def is_inherited(self, piece: Slice) -> bool:
         return piece.first_id < self.sequences[-1][0]
+
+    @property
+    @override
+    def has_inherited_unsent(self) -> bool:
+        return self.read_ahead.next_id < self.sequences[-1][0]
 
     def continuation(self) -> tuple[int, int] | None:
         """The sequence and first id for its successor on the same channel, so that a destination remembers only one."""

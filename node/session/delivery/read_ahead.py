@@ -30,6 +30,11 @@ AVERAGED_SAMPLES: Final = 8
 AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MESSAGE_MS
 """When a message has been buffered for so long, the buffer is returned."""
 assert AGE_MS_MAX < EXPIRY_MS_MIN, "a buffered message is back in its queue before it expires"
+UNSENT_MS_MAX = 1_000
+"""When a message within the window has waited so long for its client, all unsent messages go back to their queue.
+
+A tick notices that a message has come, and another that it is overdue. So it is sent or returned two ticks later.
+"""
 
 DEQUE_THRESHOLD: Final = 64
 """More slices are kept in a deque, which takes 760 bytes even when it is empty."""
@@ -85,7 +90,8 @@ class ReadAheadBuffer:
         self.added = 0  # runs, since its owner last took the number
         self.slices: list[Slice] | deque[Slice] = []
         self.end_id = 1  # the delivery id after the last one that came
-        self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time
+        # (id, ms, `next_id` then): all lower ids had come by this time
+        self._arrivals: Sequence[tuple[int, int, int]] = ()
 
     @property
     def slice_count(self) -> int:
@@ -179,7 +185,12 @@ class ReadAheadBuffer:
             self.end_id = piece.first_id + kept
             if kept:
                 self.slices.append(piece.part(0, kept))
-        self.slices, self._arrivals = self.slices or [], ()
+        if self.count:  # the ids of a stream come again
+            self._arrivals = [
+                (min(end_id, self.end_id), ms, next_id) for end_id, ms, next_id in self._arrivals
+            ]
+        else:
+            self.slices, self._arrivals = [], ()
         return self.end_id
 
     def relocate(self, places: Sequence[Slice]) -> int:
@@ -209,7 +220,18 @@ class ReadAheadBuffer:
         return sum([piece.count for piece in moved])
 
     def is_stale(self, now_ms: int) -> bool:
-        """Whether a message has waited here for too long. Call this with each tick while there are messages."""
+        """Whether a message has waited too long for read-ahead. Call this with each tick while there are messages."""
         next_id = self.next_id
-        self._arrivals = [*[each for each in self._arrivals if each[0] > next_id], (self.end_id, now_ms)]
-        return now_ms - self._arrivals[0][1] >= AGE_MS_MAX
+        self._arrivals = arrivals = [each for each in self._arrivals if each[0] > next_id]
+        if not arrivals or arrivals[-1][0] < self.end_id:
+            arrivals.append((self.end_id, now_ms, next_id))
+        return now_ms - arrivals[0][1] >= AGE_MS_MAX
+
+    def is_overdue(self, now_ms: int) -> bool:
+        """Whether a message has waited for `UNSENT_MS_MAX`, as of the last `is_stale`."""
+        return bool(self._arrivals) and now_ms - self._arrivals[0][1] >= UNSENT_MS_MAX
+
+    @property
+    def has_moved(self) -> bool:
+        """Whether any message has left since the oldest one came. Ask only if it `is_overdue`."""
+        return self.next_id > self._arrivals[0][2]

@@ -4,16 +4,11 @@ A consumer may have a prefetch of its own as well. Then the smaller credit count
 """
 
 from collections.abc import Mapping
-from typing import Final
 
 from node.broker.queues import commands
-from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ACTIVE, UNLIMITED, ClientConsumer, window_of
 from node.session.delivery.credit_turns import CreditTurns
-
-POLL_MS: Final = 1000
-"""While a client holds as many messages as it may, its waiting messages are checked after each such time."""
 
 
 class SharedPrefetch:
@@ -26,31 +21,17 @@ class SharedPrefetch:
         credit: how many more it may hold now.
     """
 
-    __slots__ = (
-        "_consumers",
-        "_next_ids_at_last_poll",
-        "_timers",
-        "_turns",
-        "_unacked_by_consumer",
-        "credit",
-        "prefetch",
-        "timer_due_ms",
-    )  # fmt: skip
+    __slots__ = ("_consumers", "_turns", "_unacked_by_consumer", "credit", "prefetch")
 
     def __init__(self, consumers: Mapping[str, ClientConsumer], session: ClientSession) -> None:
         self._consumers = consumers
-        self._timers = session.context.timers
         self._turns = CreditTurns(session.context.requests, session)
         self._unacked_by_consumer = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
-        self._next_ids_at_last_poll: dict[int, int] = {}  # consumer -> its next delivery id at the last check
         self.prefetch, self.credit = 0, UNLIMITED - sum(self._unacked_by_consumer.values())
-        self.timer_due_ms = NEVER_MS
 
     def sent(self, consumer: int, count: int) -> None:
         self._unacked_by_consumer[consumer] = self._unacked_by_consumer.get(consumer, 0) + count
         self.credit -= count
-        if self.credit <= 0 and self.timer_due_ms == NEVER_MS:
-            self._set_timer()
 
     def settled(self, consumer: int, count: int) -> None:
         """Return the credit of messages that the client has settled or lost."""
@@ -71,8 +52,6 @@ class SharedPrefetch:
             if consumer.state is ACTIVE:
                 self.resume_window(consumer)
         self.flush()
-        if self.credit <= 0:
-            self._set_timer()
 
     def flush(self) -> None:
         self._turns.share(self, list(self._consumers.values()))
@@ -94,26 +73,3 @@ class SharedPrefetch:
     def resume_window(self, consumer: ClientConsumer) -> None:
         window = commands.NO_ACK_WINDOW if consumer.no_ack else window_of(consumer.prefetch, self.prefetch)
         consumer.resize(window)
-
-    def on_timer(self, _now_ms: int) -> None:
-        """Called once a second while there is no credit: return messages that have waited since the last call.
-
-        The client is busy for long. No other consumer is idle, or the group would have recalled these messages, but
-        the others are overtaking them with later ones. Under a rate a message stays, because it has had its turn.
-        """
-        next_ids, self._next_ids_at_last_poll = self._next_ids_at_last_poll, {}
-        if self.credit > 0:
-            return
-        for consumer in self._consumers.values():
-            if not consumer.read_ahead.count or consumer.no_ack:
-                continue
-            if next_ids.get(consumer.id) == consumer.read_ahead.next_id and not (
-                consumer.may_be_scheduled and consumer.has_rate_limit
-            ):
-                self.suspend_window(consumer)
-            else:
-                self._next_ids_at_last_poll[consumer.id] = consumer.read_ahead.next_id
-        self._set_timer()
-
-    def _set_timer(self) -> None:
-        self._timers.after(POLL_MS, self)

@@ -7,7 +7,7 @@ import pytest
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery.consumer import QUICK_CREDIT_MS
 from node.session.delivery.credit_turns import RESERVED_MS_MAX
-from node.session.delivery.shared_prefetch import POLL_MS
+from node.session.delivery.read_ahead import UNSENT_MS_MAX
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 
@@ -284,7 +284,7 @@ def test_what_others_overtake_for_long_goes_back() -> None:
     _qos(other, 1, is_global=False)
     other.send(1, m.BasicConsume(queue="b"))
     for _ in range(2):
-        broker.tick(POLL_MS + 50)
+        broker.tick(UNSENT_MS_MAX + 50)
     other.send(1, m.BasicAck(1))
     assert _bodies(other) == [b"0", b"waits"]
 

@@ -9,6 +9,7 @@ from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
 from node.session.delivery import client_credit
+from node.session.delivery.read_ahead import UNSENT_MS_MAX
 from tests.node.parts import known_leader
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
@@ -162,6 +163,21 @@ def test_drain_brings_what_another_node_has_just_confirmed(site: Site) -> None:
     site.drain(link, 0)
     site.fill(numbered(3))
     assert site.ready() == 1
+
+
+@pytest.mark.parametrize("is_draining", [False, True])
+def test_what_a_stalled_socket_has_not_taken_is_ready_and_comes_later(site: Site, is_draining: bool) -> None:
+    site.declare()
+    link = site.receiver()
+    conn = site.peer_of(link).conn
+    site.core.frontend.unread(conn, 0, is_full=True)
+    site.fill(*map(numbered, range(200)))
+    link.flow(1_000_000, drain=is_draining)
+    site.wait(3 * UNSENT_MS_MAX)
+    assert (site.ready(), link.credit) == (200, 1_000_000)
+    site.core.frontend.unread(conn, 0)
+    site.until(lambda: len(link.deliveries) == 200 and not (is_draining and link.credit))
+    assert numbers(link) == list(range(200))
 
 
 def test_drain_goes_on_over_several_entries(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -80,6 +80,8 @@ class QueueConsumer(ClientConsumer, ABC):
             return  # the group is about to take these messages back, too
         self.read_ahead.add(slices)
         self.flush()
+        if self.read_ahead.count:
+            self._consumers.waiting[self] = None
         if self.may_be_scheduled:
             self._consumers.blocked.setdefault(self)
 

@@ -9,7 +9,7 @@ import zlib
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Any, Final
+from typing import Any, Final, override
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
@@ -90,6 +90,11 @@ class SessionConsumer(QueueConsumer):
         """The deliveries from this id on were never sent to the client; 0: not known."""
         return self.first_new_id and max(self.first_new_id, self.read_ahead.next_id)
 
+    @property
+    @override
+    def has_inherited_unsent(self) -> bool:
+        return not 0 < self.first_new_id <= self.read_ahead.next_id
+
     def add_share(self, share_filter: str, subscription: Subscription) -> None:
         self._shares = self._shares or {}
         self._shares[share_filter] = subscription
@@ -137,7 +142,7 @@ class SessionConsumer(QueueConsumer):
 
     def full_window(self, *, is_scheduled: bool) -> int | None:
         """Inherited deliveries must keep their packet ids, so they never go back."""
-        if not 0 < self.first_new_id <= self.read_ahead.next_id:
+        if self.has_inherited_unsent:
             return None
         return super().full_window(is_scheduled=is_scheduled)
 

@@ -311,8 +311,8 @@ class Subscriptions(ABC):
         consumers = list(self.consumers())
         if self._shares is not None and self._shares.share_credit(consumers):
             return
-        if consumers and consumers[0].read_ahead.count:  # that of the session's own queue
-            consumers[0].flush()
+        if consumers and ((own := consumers[0]).read_ahead.count or own.slow_start is not None):
+            own.flush()
 
     def close(self) -> None:
         """The connection has ended."""
