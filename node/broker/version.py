@@ -68,3 +68,4 @@ class Capability:
 
     SELECTED_LETTERS = Behaviour.RELEASE_1_4  # a selection covers the dead letters that wait
     LETTER_BACKLOGS = Behaviour.RELEASE_1_4  # failed letters have no bound, and unroutable ones can go
+    SHARE_READERS = Behaviour.RELEASE_1_4  # nodes tell each other what the members of a share may read

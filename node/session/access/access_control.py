@@ -2,7 +2,7 @@
 
 import re
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -311,10 +311,21 @@ class ReadableTopics:
 
     __slots__ = ("_permissions", "_routes_version", "_session")
 
-    def __init__(self, session: ClientSession) -> None:
+    def __init__(self, session: Principal) -> None:
         self._session = session
         self._permissions: TopicPermissions | None = None
         self._routes_version = -1
+
+    @property
+    def key(self) -> Hashable:
+        """Subscribers with equal keys may read the same topics."""
+        session = self._session
+        if session.grant is not None:
+            return self
+        pattern = session.node.metadata.accounts.topic_pattern(
+            session.user, session.vhost, "read", TOPIC_EXCHANGE
+        )
+        return session.user, session.vhost, session.client_id if "client_id" in (pattern or "") else None
 
     def allows(self, topic: str) -> bool:
         """A reserved topic can be in what release 0.4.0 has stored, or have come by a binding."""

@@ -173,7 +173,7 @@ WAITS: dict[str, Wait] = {
 """By their names in the manual. Those in capitals are members of `Hold`."""
 PACED = ("consumer lag", "measurement", "login", "handover")
 """The reasons that share `Hold.PACING`."""
-OF_THE_NODE = ("forwarding/", "monitoring/", "wills:", "credit_turns:", "share_consumer:")
+OF_THE_NODE = ("forwarding/", "monitoring/", "wills:", "credit_turns:", "share_consumer:", "share_readers:")
 """The scripts of these modules do the node's own work, or make deliveries. No request waits behind them."""
 
 CAUSES: dict[Hold, Callable[[ClientSession], object]] = {

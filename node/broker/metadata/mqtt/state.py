@@ -39,7 +39,7 @@ class Subscribers(MetadataPart):
         self.nodes: dict[int, int] = {}
         self._queues: dict[int, SubscriberQueue] = {}
         self._filter_tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
-        self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
+        self._members: dict[tuple[str, str], dict[int, None]] = {}  # queue uids, by vhost and shared filter
         self.on_put: list[
             Callable[[QueueRecord], None]
         ] = []  # each gets a queue that has become a subscriber
@@ -63,7 +63,11 @@ class Subscribers(MetadataPart):
 
     def share_member_count(self, vhost: str, share_filter: str) -> int:
         """How many persistent sessions have this `$share/...` filter."""
-        return self._members.get((vhost, share_filter), 0)
+        return len(self._members.get((vhost, share_filter), ()))
+
+    def share_members(self, vhost: str, share_filter: str) -> list[int]:
+        """The uids of the queues of the persistent sessions that have this `$share/...` filter, in ascending order."""
+        return sorted(self._members.get((vhost, share_filter), ()))
 
     # -- for the machine
 
@@ -154,8 +158,8 @@ class Subscribers(MetadataPart):
             if queue.vhost not in self._filter_tries:
                 self._filter_tries[queue.vhost] = FilterTrie()
             self._filter_tries[queue.vhost].add(matched, queue.uid, subscription)
-        elif topic_filter not in queue.filters:
-            self._count_share_member(queue.vhost, topic_filter, 1)
+        else:
+            self._members.setdefault((queue.vhost, topic_filter), {})[queue.uid] = None
         self.subscription_count += topic_filter not in queue.filters
         queue.filters[topic_filter] = subscription
         self._context.rows.put(_FILTER_ROW, uid, (queue.uid, topic_filter, subscription.pack()))
@@ -169,16 +173,14 @@ class Subscribers(MetadataPart):
             if not trie:
                 del self._filter_tries[queue.vhost]
         else:
-            self._count_share_member(queue.vhost, topic_filter, -1)
+            members = self._members[queue.vhost, topic_filter]
+            del members[queue.uid]
+            if not members:
+                del self._members[queue.vhost, topic_filter]
         del queue.filters[topic_filter]
         self.subscription_count -= 1
         self._context.rows.drop(_FILTER_ROW, uid)
         return matched
-
-    def _count_share_member(self, vhost: str, share_filter: str, change: int) -> None:
-        count = self._members.pop((vhost, share_filter), 0) + change
-        if count:
-            self._members[vhost, share_filter] = count
 
     def _emit_filters_changed(self, queue: SubscriberQueue, matched: Iterable[str]) -> None:
         if routing := tuple(filter(None, matched)):

@@ -13,6 +13,8 @@ from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.session.counters import MqttCounters
+from node.protocols.mqtt.session.delivery import share_readers
+from node.protocols.mqtt.session.delivery.backlog_budget import BacklogBudget
 from node.protocols.mqtt.session.delivery.fan_out import FanOut
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.routing_barrier import PAYLOAD_PREFIX, RoutingBarrier
@@ -136,6 +138,7 @@ class MqttService(Service):
         self.subscription_count = 0
         self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)
+        self.backlog_budget = BacklogBudget(context)
         self.retained_reads = RetainedReads(context.batcher)
         self.silences = PeerSilences(self.node)
         self.queue_expiry = QueueExpiry(context)
@@ -145,6 +148,7 @@ class MqttService(Service):
         )
         self.metadata_changed, self.next_turn = Signal(), Signal()
         self.routing_barrier = RoutingBarrier(context, self.next_turn)
+        self.share_readers = share_readers.ShareReaders(context, self.next_turn)
         self._ready_signals: defaultdict[int, Signal] = defaultdict(Signal)  # by group
         frontend.effect_handlers |= {
             PeerAnnouncement: self._on_announced,
@@ -209,7 +213,12 @@ class MqttService(Service):
         self.interest.forget(transient_owner_of(group))
 
     def _on_announced(self, effect: PeerAnnouncement) -> None:
-        (self.routing_barrier if effect.payload.startswith(PAYLOAD_PREFIX) else self.interest).receive(effect)
+        if effect.payload.startswith(PAYLOAD_PREFIX):
+            self.routing_barrier.receive(effect)
+        elif effect.payload.startswith(share_readers.PAYLOAD_PREFIX):
+            self.share_readers.receive(effect)
+        else:
+            self.interest.receive(effect)
 
     def _on_takeover_requested(self, effect: TakeoverRequested) -> None:
         """If the connection is not here, its end is on the way to the shard."""

@@ -1,6 +1,7 @@
 """MQTT clients of a simulated cluster. Each call lets the cluster come to rest."""
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from cluster.types import METADATA_GROUP
@@ -125,6 +126,11 @@ class Fleet:
             self.cores[1].submit(METADATA_GROUP, command)
         self.world.wake(self.world.nodes[1])
         self.wait(400)
+
+    def set_budget(self, size_bytes: int) -> None:
+        """That of the backlogs of clean sessions, on the first node."""
+        context = self.cores[1].frontend.context
+        context.options = replace(context.options, budget_bytes_max=size_bytes)
 
     def withhold_metadata(self, node: int, ms: int) -> None:
         """A node gets all but the entries of the metadata."""

@@ -13,7 +13,7 @@ from node.broker.queues.mqtt.state import MqttState
 from node.broker.topics.topic_tree import TopicTree
 from node.limits import NEVER_MS
 from node.protocols.mqtt.message import Header
-from node.protocols.mqtt.session.delivery import backlog, fan_out
+from node.protocols.mqtt.session.delivery import fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import subscriptions
@@ -116,13 +116,10 @@ def test_no_retained_message_is_read_for_a_client_that_does_not_read(fleet: Flee
     assert len(device.send()) == 1
 
 
-def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(
-    fleet: Fleet, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(backlog, "OVER_BUDGET_BYTES_MAX", 1_000)
-    fleet.connect().send(*[wire.publish(topic, bytes(10_000), qos=1, retain=True) for topic in "ab"])
-    device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].service(MqttService)
-    service.counters.backlog_bytes += service.context.options.budget_bytes_max
+def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(fleet: Fleet) -> None:
+    fleet.connect().send(*[wire.publish(topic, bytes(300_000), qos=1, retain=True) for topic in "ab"])
+    device = fleet.connect(properties={"receive_maximum": 1})
+    fleet.set_budget(10_000)
     assert kinds(device.send(wire.subscribe(1, ("#", 1))))[-1] == ("DISCONNECT", 0x97)
 
 

@@ -159,6 +159,9 @@ def test_messages_wait_while_a_user_is_locked_out(fleet: Fleet) -> None:
 def test_a_share_keeps_for_the_others_what_a_member_may_not_read(fleet: Fleet, qos: int) -> None:
     shallow = fleet.connect(properties={"receive_maximum": 1}, **add_user(fleet, "ann", r"^rooms\.[^.]+$"))
     assert shallow.subscribe(("$share/g/rooms/#", qos)) == [qos]
+    away = fleet.persistent("k")
+    away.subscribe(("$share/g/rooms/#", qos))
+    away.drop()
     deep = [f"rooms/hall/{number}" for number in range(20)]
     fleet.connect().send(
         *[wire.publish(each, qos=qos, packet_id=at) for at, each in enumerate([*deep, "rooms/a"], 1)]

@@ -7,11 +7,12 @@ takes the place of the stored one.
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from cluster.types import transient_group_of
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header, split_by_topic
+from node.protocols.mqtt.session.delivery.backlog_budget import FREE_BYTES
 from node.protocols.mqtt.session.delivery.options import Options, size_of
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
@@ -19,28 +20,31 @@ from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Script, Task
 
-OVER_BUDGET_BYTES_MAX: Final = 256 << 10
-"""The limit of one backlog while all of them together exceed the node's budget."""
-
 
 class _WaitingRun(NamedTuple):
+    """Messages that wait together. `is_droppable`: they go at QoS 0, and are no stored retained messages."""
+
     header: Header
     payloads: list[bytes]
     size_bytes: int
     options: Subscription | Options
     topics: Sequence[str] = ()
+    is_droppable: bool = False
 
 
 class Backlog:
-    """Stands for its session in the tries of filters. An idle one has no deque."""
+    """Stands for its session in the tries of filters. An idle one has no deque. It is a `LongBacklog`."""
 
-    __slots__ = ("_items", "_outbound", "message_count", "session", "size_bytes")
+    __slots__ = (
+        "_droppable_bytes", "_free_bytes", "_items", "_outbound", "message_count", "moved_ms", "session", "size_bytes",
+    )  # fmt: skip
 
     def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
         self.session = outbound.session
         self._items: deque[_WaitingRun | RetainedScan] | None = None
-        self.size_bytes = self.message_count = 0
+        self.size_bytes = self.message_count = self.moved_ms = self._droppable_bytes = 0
+        self._free_bytes = FREE_BYTES  # with the rest of the run that has reached them
 
     def send(
         self,
@@ -54,7 +58,7 @@ class Backlog:
         session, outbound = self.session, self._outbound
         if topics and not outbound.readable.allows_each(topics):
             for run in _split(_WaitingRun(header, payloads, size_bytes, options, topics)):
-                self.send(*run)
+                self.send(run.header, run.payloads, run.size_bytes, options, ())
             return
         if session.ended or not outbound.readable.allows(header.topic):
             return
@@ -64,17 +68,19 @@ class Backlog:
                 header, payloads, outbound.new_packet_ids(len(payloads)) if has_ids else (), options, topics
             )
         elif not self._is_full():
-            self._append(_WaitingRun(header, payloads, size_bytes, options, topics))
+            self._append(_WaitingRun(header, payloads, size_bytes, options, topics, not has_ids))
             self.flush()
+            if self.size_bytes > self._free_bytes:
+                session.service.backlog_budget.enforce()
         elif has_ids:
-            self._disconnect_slow_client()
+            self.disconnect()
         else:
             session.service.counters.dropped += len(payloads)
 
     def reserve(self, scan: RetainedScan) -> None:
         """Keep the place for retained messages. Call `flush` when the scan may begin."""
         if self._is_full():
-            self._disconnect_slow_client()
+            self.disconnect()
         else:
             self._append(scan)
 
@@ -112,8 +118,29 @@ class Backlog:
         return False
 
     def clear(self) -> None:
-        self._adjust_totals(-self.size_bytes, -self.message_count)
+        self.session.service.counters.backlog_bytes -= self.size_bytes
+        self.session.service.backlog_budget.set(self, 0)
+        self.size_bytes = self.message_count = self._droppable_bytes = 0
         self._items = None
+
+    def drop_qos0(self, size_bytes: int) -> None:
+        items, kept = self._items or deque(), list[_WaitingRun | RetainedScan]()
+        target_bytes = max(self._droppable_bytes - size_bytes, 0)
+        while self._droppable_bytes > target_bytes:
+            item = items.pop()
+            if isinstance(item, _WaitingRun) and item.is_droppable:
+                self._count(item, -1)
+                self.session.service.counters.dropped += len(item.payloads)
+            else:
+                kept.append(item)
+        items.extend(reversed(kept))
+
+    def disconnect(self) -> None:
+        """The backlog takes no more, and ends with the connection."""
+        text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"
+        self.session.leave(Refusal(Reason.QUOTA_EXCEEDED, text))
+        self._free_bytes = max(self._free_bytes, self.size_bytes)
+        self.session.service.backlog_budget.set(self, 0)
 
     def _may_write(self) -> bool:
         return self.session.context.output_budget.may_send(self.session, at_once=True)
@@ -129,7 +156,7 @@ class Backlog:
         )
 
     def _write_some(self, item: _WaitingRun, count_max: int) -> bool:
-        header, payloads, size_bytes, options, topics = item
+        header, payloads, size_bytes, options, topics, is_droppable = item
         outbound, has_ids = self._outbound, header.qos and options.qos
         count = min(count_max, outbound.credit) if has_ids else count_max
         if count <= 0:
@@ -138,7 +165,8 @@ class Backlog:
         if rest := payloads[count:]:
             payloads, topics, rest_topics = payloads[:count], topics[:count], topics[count:]
             size_bytes -= size_of(header, payloads, topics)
-            self._prepend([_WaitingRun(header, rest, size_bytes, options, rest_topics)])
+            self._prepend([_WaitingRun(header, rest, size_bytes, options, rest_topics, is_droppable)])
+        self.moved_ms = self.session.node.clock.now_ms
         outbound.write(header, payloads, outbound.new_packet_ids(count) if has_ids else (), options, topics)
         return True
 
@@ -146,11 +174,10 @@ class Backlog:
         scan.is_waiting = True
         page = yield from scan.read_page(task, live_group=transient_group_of(self.session.node.node_id))
         scan.is_waiting = False
-        if not self.session.ended:
+        if not (self.session.ended or self.session.mqtt.closing):
             self._prepend(list(self._retained_runs_in(page)))
             self.flush()
-            if self._is_node_over_budget() and self._is_full():
-                self._disconnect_slow_client()
+            self.session.service.backlog_budget.enforce()
 
     def _retained_runs_in(self, page: Iterable[tuple[Header, list[bytes], Options]]) -> Iterator[_WaitingRun]:
         oldest = {
@@ -163,47 +190,49 @@ class Backlog:
             if payloads[0]:  # an empty one has deleted the value
                 yield _WaitingRun(header, payloads, size_of(header, payloads), options)
 
-    def _is_node_over_budget(self) -> bool:
-        service = self.session.service
-        return service.counters.backlog_bytes > service.context.options.budget_bytes_max
-
     def _is_full(self) -> bool:
-        bytes_max = self.session.service.options.backlog_bytes_max
-        return self.size_bytes >= (OVER_BUDGET_BYTES_MAX if self._is_node_over_budget() else bytes_max)
-
-    def _disconnect_slow_client(self) -> None:
-        text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"
-        self.session.leave(Refusal(Reason.QUOTA_EXCEEDED, text))
+        session = self.session
+        is_cut = self.size_bytes >= FREE_BYTES and session.mqtt.closing
+        return is_cut or self.size_bytes >= session.service.options.backlog_bytes_max
 
     def _append(self, item: _WaitingRun | RetainedScan) -> None:
         if self._items is None:
-            self._items = deque()
+            self._items, self.moved_ms = deque(), self.session.node.clock.now_ms
+        if self.size_bytes < FREE_BYTES:
+            self._free_bytes = max(FREE_BYTES, self.size_bytes + item.size_bytes)
         self._items.append(item)
-        self._adjust_totals(item.size_bytes, _message_count_of(item))
+        self._count(item, 1)
 
     def _prepend(self, items: list[_WaitingRun]) -> None:
         assert self._items is not None, "they take the place of another item"
         self._items.extendleft(reversed(items))
-        self._adjust_totals(sum([item.size_bytes for item in items]), sum(map(_message_count_of, items)))
+        for item in items:
+            self._count(item, 1)
 
     def _pop(self) -> None:
         assert self._items is not None, "the caller has seen an item"
-        item = self._items.popleft()
-        self._adjust_totals(-item.size_bytes, -_message_count_of(item))
+        self._count(self._items.popleft(), -1)
 
-    def _adjust_totals(self, size_bytes: int, count: int) -> None:
+    def _count(self, item: _WaitingRun | RetainedScan, sign: int) -> None:
+        """Add an item to the totals, or with the sign -1 take it from them."""
+        service, size_bytes, had_excess = (
+            self.session.service,
+            sign * item.size_bytes,
+            self.size_bytes > FREE_BYTES,
+        )
         self.size_bytes += size_bytes
-        self.message_count += count
-        self.session.service.counters.backlog_bytes += size_bytes
+        service.counters.backlog_bytes += size_bytes
+        if isinstance(item, _WaitingRun):
+            self.message_count += sign * len(item.payloads)
+            self._droppable_bytes += size_bytes * item.is_droppable
+        if had_excess or self.size_bytes > FREE_BYTES:
+            service.backlog_budget.set(self, self.size_bytes - self._free_bytes)
 
 
 def _split(run: _WaitingRun) -> list[_WaitingRun]:
     """Into runs of one topic each."""
     parts = [(header, run.payloads[part]) for header, part in split_by_topic(run.header, run.topics)]
     return [
-        _WaitingRun(header, payloads, size_of(header, payloads), run.options) for header, payloads in parts
+        _WaitingRun(header, payloads, size_of(header, payloads), run.options, (), run.is_droppable)
+        for header, payloads in parts
     ]
-
-
-def _message_count_of(item: _WaitingRun | RetainedScan) -> int:
-    return len(item.payloads) if isinstance(item, _WaitingRun) else 0

@@ -153,7 +153,7 @@ class QueueConsumer(ClientConsumer, ABC):
             elif header.is_expired(now_ms) and not has_begun:
                 self._drop(first, last, is_expired=True)
             elif header.topic in forbidden:
-                self._withhold(header.topic, first, last)
+                self._withhold(header, first, last, has_begun=has_begun)
             elif header.qos and options.qos:
                 self._write_with_ids(header, payloads, options, topics, first, is_dup=is_redelivered)
             else:
@@ -240,8 +240,8 @@ class QueueConsumer(ClientConsumer, ABC):
         """None: drop the messages. `index` is that of their log entry."""
 
     @abstractmethod
-    def _withhold(self, topic: str, first: int, last: int) -> None:
-        """Dispose of deliveries that the client may not read."""
+    def _withhold(self, header: Header, first: int, last: int, *, has_begun: bool) -> None:
+        """Dispose of deliveries that the client may not read. `has_begun`: an earlier connection may have sent them."""
 
     def _check_ids(self, piece: Slice) -> None:
         """Raises RepairPending, to be called again after a tick, if a packet id of the slice is in use."""

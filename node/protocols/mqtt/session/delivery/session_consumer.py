@@ -14,8 +14,9 @@ from typing import Any, Final, override
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
+from node.broker.queues.mqtt.commands import move_to_member_queue
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.topics.names import matches
+from node.broker.topics.names import matches, split_share
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
@@ -98,6 +99,9 @@ class SessionConsumer(QueueConsumer):
     def add_share(self, share_filter: str, subscription: Subscription) -> None:
         self._shares = self._shares or {}
         self._shares[share_filter] = subscription
+
+    def subscription_of(self, topic_filter: str) -> Subscription | None:
+        return (self._shares or {}).get(topic_filter) or self.filters.get(topic_filter)
 
     def unsubscribe(self, topic_filter: str) -> None:
         self.filters.remove(topic_filter)
@@ -226,9 +230,9 @@ class SessionConsumer(QueueConsumer):
         options = self.filters.options_for(header.topic)
         if options is None:
             # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
-            # Only a delivery at QoS 2 is handed over from a shared subscription.
+            # Up to release 1.3, only QoS 2 was handed over from a shared subscription, whose removal left no QoS.
             options = Options(
-                2 if header.share_queue_uid else 1 if self.removed_qos < 0 else self.removed_qos
+                self.removed_qos if self.removed_qos >= 0 else 2 if header.share_queue_uid else 1
             )
         if header.scan_id < 0:
             return options
@@ -256,13 +260,31 @@ class SessionConsumer(QueueConsumer):
             self.session.fire_changed()
         return is_overtaken
 
-    def _withhold(self, topic: str, first: int, last: int) -> None:
-        """A wildcard may match forbidden topics all the time, so of those that a filter matches only one is logged."""
+    @override
+    def _withhold(self, header: Header, first: int, last: int, *, has_begun: bool) -> None:
+        """What a shared subscription has handed over goes back there, for another member. The rest is dropped.
+
+        A wildcard may match forbidden topics all the time, so of those that a filter matches only one is logged.
+        """
+        topic = header.topic
+        if not (has_begun and header.qos == 2) and self._is_from_share(header):
+            self.session.node.submit(
+                self.group, move_to_member_queue(self.id, [(first, last)], header.share_queue_uid)
+            )
+            self.ack(first, last)  # it frees their credit here
+            return
         is_matched = self.filters.options_for(topic) is not None
         if not (is_matched and self._has_logged_drop):
             self._has_logged_drop |= is_matched
             self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")
         self._drop(first, last, is_expired=False)
+
+    def _is_from_share(self, header: Header) -> bool:
+        """Whether the message can stem from the shared subscription that it names, and would be routed there."""
+        share = self.session.node.metadata.subscribers.queue(header.share_queue_uid)
+        if share is None or share.session or share.vhost != self.session.vhost:
+            return False
+        return any(matches(split_share(name)[1], header.topic) for name in share.filters)
 
     def _check_ids(self, piece: Slice) -> None:
         stages = self._outbound.stages

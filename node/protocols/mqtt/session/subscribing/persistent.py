@@ -182,7 +182,7 @@ class PersistentSubscriptions(Subscriptions):
         consumer = self._consumer
         assert consumer is not None, "there was a filter"
         self._may_hold_old_retained = consumer.is_held = True
-        levels = [found.qos for each in removed if (found := consumer.filters.get(each)) is not None]
+        levels = [found.qos for each in removed if (found := consumer.subscription_of(each)) is not None]
         yield from self._pin_qos(consumer, max([consumer.removed_qos, *levels]))
         yield from self._commit({}, removed)
         yield from self.session.service.interest.await_metadata(self.session.script)
