@@ -142,6 +142,23 @@ def test_stalled_member_that_alone_may_read_many_messages_blocks_nobody(
         assert kinds(stalled.take())[-1] == ("DISCONNECT", 0x97)
 
 
+@pytest.mark.parametrize("qos", [0, 1, 2])
+def test_member_that_reads_nothing_keeps_no_message_from_the_others(fleet: Fleet, qos: int) -> None:
+    stalled, healthy = join(fleet.persistent("stalled", node=2), qos), join(fleet.connect())
+    stalled.socket.set_writable(is_writable=False)
+    publish(fleet, *KEYS, qos=qos)
+    assert sorted(topics(healthy)) == sorted(KEYS)
+
+
+def test_member_that_was_stalled_passes_forbidden_messages_again(fleet: Fleet) -> None:
+    narrow = worker(fleet)
+    narrow.socket.set_writable(is_writable=False)
+    publish(fleet, *KEYS, "cars/1/speed")
+    narrow.socket.set_writable(is_writable=True)
+    fleet.wait(3_000)
+    assert (topics(narrow), waiting_count(fleet)) == (["cars/1/speed"], 0)
+
+
 def test_slow_member_is_not_taken_for_stalled(fleet: Fleet) -> None:
     worker(fleet)
     slow = join(fleet.connect(node=2, properties={"receive_maximum": 1}), qos=1)

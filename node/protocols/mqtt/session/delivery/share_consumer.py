@@ -74,9 +74,8 @@ class ShareConsumer(QueueConsumer):
         self._withheld_count = self._extra_window = 0
         self._pause_ms = WITHHOLD_MS_MIN
         self._has_logged_drop = self._is_giving_way = False
-        self._busy_since: tuple[int, int] | None = (
-            None  # its `sent_count`, and since when it has been busy at that
-        )
+        # Its `sent_count`, and since when it has been busy without a change of that.
+        self._busy_since: tuple[int, int] | None = None
         self.session.service.share_readers.add(self)
 
     @property
@@ -160,10 +159,10 @@ class ShareConsumer(QueueConsumer):
 
         The window is closed meanwhile, so that the other members choose first.
         """
+        self._withheld, self._withheld_count, self._extra_window = [], 0, 0
         parts = commands.resize_window(self.id, 0) + self._rewind(0)
         parts += commands.requeue_unsent(self.id, ranges) if ranges else ()
-        self._let_go(ranges, parts + commands.resize_window(self.id, self.window), is_returned=True)
-        self._withheld, self._withheld_count, self._extra_window = [], 0, 0
+        self._let_go(ranges, parts + commands.resize_window(self.id, self.open_window), is_returned=True)
 
     @override
     def end(self) -> None:
@@ -184,7 +183,7 @@ class ShareConsumer(QueueConsumer):
 
     def check_stall(self) -> bool:
         now_ms = self.session.node.run_ms()
-        is_busy = self.lacks_credit or self.unacked - self._withheld_count >= self.capped_window
+        is_busy = self.lacks_credit or self.unacked - self._withheld_count >= super().open_window
         if not is_busy or self._busy_since is None or self._busy_since[0] != self.sent_count:
             self._busy_since = (self.sent_count, now_ms) if is_busy else None
             return False
