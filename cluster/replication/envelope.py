@@ -240,10 +240,15 @@ class StoredBytes(NamedTuple):
 
 
 class UsageReport(NamedTuple):
-    """The sender's free disk space, and the id, load and stored bytes of each shard that it leads."""
+    """The sender's free disk space, and the id, load and stored bytes of each shard that it leads.
+
+    The last two are its `BacklogReport` (node/control/usage_reports.py).
+    """
 
     free_bytes: int
     shards: tuple[tuple[int, ...], ...]
+    backlog_bytes: int = 0
+    largest_backlog_bytes: int = 0
 
 
 class DiskReport(NamedTuple):

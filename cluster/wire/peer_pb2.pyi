@@ -396,12 +396,16 @@ class StoredBytes(_message.Message):
     def __init__(self, group: _Optional[int] = ..., by_vhost: _Optional[_Mapping[str, int]] = ...) -> None: ...
 
 class UsageReport(_message.Message):
-    __slots__ = ("free_bytes", "shards")
+    __slots__ = ("free_bytes", "shards", "backlog_bytes", "largest_backlog_bytes")
     FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
     SHARDS_FIELD_NUMBER: _ClassVar[int]
+    BACKLOG_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LARGEST_BACKLOG_BYTES_FIELD_NUMBER: _ClassVar[int]
     free_bytes: int
     shards: _containers.RepeatedCompositeFieldContainer[Numbers]
-    def __init__(self, free_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ...) -> None: ...
+    backlog_bytes: int
+    largest_backlog_bytes: int
+    def __init__(self, free_bytes: _Optional[int] = ..., shards: _Optional[_Iterable[_Union[Numbers, _Mapping]]] = ..., backlog_bytes: _Optional[int] = ..., largest_backlog_bytes: _Optional[int] = ...) -> None: ...
 
 class DiskReport(_message.Message):
     __slots__ = ("stored_bytes", "capacity_bytes", "headroom_bytes", "shards")

@@ -4,7 +4,7 @@ groups:
   - name: warren
     rules:
       - alert: WarrenAlarm
-        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"}) > 0
+        expr: max by (job, instance, alarm) (warren_alarm{job="warren", alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|backlogs_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -40,8 +40,16 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "disconnected MQTT sessions were ended to avert the disk alarm"
+          summary: "MQTT sessions were ended to avert the disk alarm"
           description: "Their messages are gone. `warren status` names the clients. Add disk space."
+
+      - alert: WarrenBacklogsWereEvicted
+        expr: max by (job) (warren_alarm{job="warren", alarm=~"backlogs_evicted"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "exclusive queues or waiting dead letters were dropped to avert the disk alarm"
+          description: "Their messages are gone. `warren status` names the queues. Add disk space."
 
       - alert: WarrenDedupWindowIsCutShort
         expr: max by (job) (warren_alarm{job="warren", alarm=~"dedup_window"}) > 0

@@ -56,6 +56,7 @@ class Behaviour(IntEnum):
     A consumer timeout is a failure of the consumer's oldest delivery.
     A dead letter that is due again says that it has waited. Only `expired` and `maxlen` letters count for the bound.
     Waiting dead letters can be deleted, moved and redriven one by one.
+    Waiting dead letters, and the stored session of a stalled client, can be evicted from a full disk.
     """
 
 
@@ -69,3 +70,4 @@ class Capability:
     SELECTED_LETTERS = Behaviour.RELEASE_1_4  # a selection covers the dead letters that wait
     LETTER_BACKLOGS = Behaviour.RELEASE_1_4  # failed letters have no bound, and unroutable ones can go
     SHARE_READERS = Behaviour.RELEASE_1_4  # nodes tell each other what the members of a share may read
+    BACKLOG_EVICTION = Behaviour.RELEASE_1_4  # waiting dead letters and stalled sessions can be evicted

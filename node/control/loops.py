@@ -11,6 +11,7 @@ from cluster.replication.spill import SpillFile
 from node.broker.queues.machine import QueueMachine
 from node.control.auditor import Auditor
 from node.control.drain import ClientDrain
+from node.control.eviction.loop import BacklogEviction
 from node.control.exclusive_backlogs import ExclusiveBacklogs
 from node.control.flows import QueueFlows
 from node.control.hollower import Hollower
@@ -67,6 +68,15 @@ class ControlLoops:
         )
         memory_reports.cache_limits.append(self.exclusive_backlogs.follow_room)
         self.name_eviction = NameEviction(context, shards, self.auditor)
+        self.eviction = BacklogEviction(
+            host,
+            frontend,
+            self.usage_reports,
+            self.auditor,
+            self.exclusive_backlogs,
+            shards=shards,
+            queues=queues,
+        )
         self.retiring = RetirementController(frontend, host.handles)
         self._quotas = StorageQuotas(host, context, queues)
         self.moves = QueueMoves(
@@ -92,6 +102,7 @@ class ControlLoops:
             self.retiring,
             frontend.context.publish_tracer,
             *services,
+            self.eviction,
             self.name_eviction,
             self.moves,
         )

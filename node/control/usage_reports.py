@@ -19,15 +19,34 @@ SIZE_INTERVAL_MS = BALANCE_CHECK_MS
 """Between two measurements of the sizes, which cost more than those of the load."""
 
 
-class DiskGauges(NamedTuple):
-    """What only the shell can measure: the size of a group's local replica, `Usage.free` and `Disk.headroom_bytes`.
+class Space(NamedTuple):
+    """What this process's queues could fill before the disk alarm, had other programs taken nothing since it was most.
 
-    The last two may be negative.
+    `is_disk`: the disk bounds it, which all processes of the node share. Otherwise `store_size_bytes_max` does.
+    """
+
+    size_bytes: int = 0
+    is_disk: bool = True
+
+
+class BacklogReport(NamedTuple):
+    """What a process whose disk alarm is near could free by evictions: in all, and by that of its largest backlog."""
+
+    size_bytes: int = 0
+    largest_bytes: int = 0
+
+
+class DiskGauges(NamedTuple):
+    """What only the shell can measure.
+
+    These are the size of a group's local replica, `Usage.free` and `Disk.headroom_bytes`, which both may be negative,
+    and the `Space`.
     """
 
     stored_bytes: Callable[[int], int] = lambda _: 0
     free_bytes: Callable[[], int] = lambda: 1 << 40
     headroom_bytes: Callable[[], int] = lambda: 0
+    space: Callable[[], Space] = Space
 
 
 class UsageReports(ControlLoop):
@@ -44,12 +63,23 @@ class UsageReports(ControlLoop):
         self._applied_at_last_report: dict[int, int] = {}  # by shard, at the last report
         self._reported_ms = host.clock.now_ms
         self._sizes_due_ms = 0
+        self.own_backlogs = BacklogReport()
+        self._backlogs: dict[int, BacklogReport] = {}  # by member
         messenger.on(UsageReport, self._receive)
         messenger.on(DiskReport, self._receive_disk)
 
     @property
     def disk(self) -> DiskGauges:
         return self._disk
+
+    def sibling_backlogs(self) -> dict[int, BacklogReport]:
+        """The last reports of this node's other processes that are up."""
+        roster, contacts = self._membership.roster, self._detector.contacts
+        own = roster.members.get(self._detector.node)
+        members = roster.processes_of(own.profile.node_name) if own is not None else []
+        return {
+            each.id: self._backlogs.get(each.id, BacklogReport()) for each in members if each.id in contacts
+        }
 
     def start_pass(self) -> None:
         roster = self._membership.roster
@@ -69,7 +99,7 @@ class UsageReports(ControlLoop):
         else:
             usage.disks, usage.live, usage.obstacles = {}, {}, {}
         for node in self._detector.contacts:
-            self._messenger.send(node, UsageReport(free_bytes, shards))
+            self._messenger.send(node, UsageReport(free_bytes, shards, *self.own_backlogs))
 
     def _report_disk(self, led: list[int], *, is_due: bool) -> None:
         """The capacity is a sum of two figures, which must be of the same instant."""
@@ -95,6 +125,7 @@ class UsageReports(ControlLoop):
     def _receive(self, node: int, report: UsageReport) -> None:
         usage, handles = self._usage, self._directory.handles
         usage.free[node] = report.free_bytes
+        self._backlogs[node] = BacklogReport(report.backlog_bytes, report.largest_backlog_bytes)
         for shard, load, stored_bytes in report.shards:
             if shard in handles and handles[shard].leader == node:
                 usage.load[shard], usage.stored[shard] = load, stored_bytes

@@ -32,6 +32,8 @@ CLOSE_GRACE_S = 3.0
 amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is aborted."""
+READER_WAIT_S = 3_600.0
+"""A stalled client whose backlog was evicted has so much time to go on reading, and so to learn of it."""
 RATE_WINDOW_S: Final = 5.0
 """With frequent polling, the rate is the average over one to two such intervals."""
 RATE_WINDOW_S_MIN: Final = 1.0
@@ -380,7 +382,7 @@ class ClientSocket(asyncio.Protocol):
             self.is_paused = False
             self._transport.resume_reading()
 
-    def close(self, *, client_first: bool = False) -> None:
+    def close(self, *, client_first: bool = False, awaits_reader: bool = False) -> None:
         """Close this side when all output is sent, and the socket when the client has closed its side, too.
 
         Until then, frames of the client are read and dropped. If a socket is closed while it has unread bytes, TCP
@@ -388,14 +390,25 @@ class ClientSocket(asyncio.Protocol):
 
         Args:
             client_first: this side stays open for `CLOSE_GRACE_S`, unless the client closes.
+            awaits_reader: it stays open while the client has no room for the output, up to `READER_WAIT_S`.
         """
         if self._transport is None or self._transport.is_closing():
             self._end_without_socket()
             return
         self.resume_reading()
         self._is_ending = True
-        if client_first and not self._has_eof:
+        if awaits_reader:
+            self._await_reader(READER_WAIT_S)
+        elif client_first and not self._has_eof:
             self._close_timer = asyncio.get_running_loop().call_later(CLOSE_GRACE_S, self._half_close)
+        else:
+            self._half_close()
+
+    def _await_reader(self, left_s: float) -> None:
+        if left_s > 0 and not self._has_eof and self.backlog().waiting_bytes:
+            self._close_timer = asyncio.get_running_loop().call_later(
+                LINGER_S, self._await_reader, left_s - LINGER_S
+            )
         else:
             self._half_close()
 

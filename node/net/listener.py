@@ -400,7 +400,7 @@ class Listener:
     def _execute_on(self, client: ClientSocket, output: _SocketOutput) -> None:
         match output:
             case Close():
-                client.close(client_first=output.client_first)
+                client.close(client_first=output.client_first, awaits_reader=output.awaits_reader)
             case Abort(_, reason):
                 logger.warning("the client %s is cut off: %s", client.peer, reason)
                 client.abort()

@@ -20,7 +20,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from node.config.auth_backends import REMOTE_BACKENDS
 from node.config.settings import Config
-from node.control.usage_reports import DiskGauges
+from node.control.usage_reports import DiskGauges, Space
 from node.core import NodeCore
 from node.limits import ASSEMBLY_MEMORY_DIVISOR, SUBMITTED_BYTES_MAX
 from node.runtime.local_roster import LocalRoster
@@ -100,6 +100,7 @@ def make_core(
             store.log_bytes,
             partial(_bytes_until_disk_alarm, config, store),
             partial(_bytes_left_for_move, store),
+            partial(_space_of, config, store),
         ),
         spill_file=spill_file,
         moves_queues=config.move_queues,
@@ -127,6 +128,13 @@ def _bytes_until_disk_alarm(config: Config, store: LmdbStore) -> int:
     """How far the disk alarm was at the last measurement; negative while it is on."""
     space = store.environment.space
     return space.free_bytes - max(config.disk_free_bytes_min, space.low_bytes)
+
+
+def _space_of(config: Config, store: LmdbStore) -> Space:
+    space = store.environment.space
+    is_disk = space.reachable_bytes < space.map_bytes
+    size_bytes = space.node_bytes_max if is_disk else space.map_bytes
+    return Space(size_bytes - max(config.disk_free_bytes_min, space.low_bytes), is_disk)
 
 
 def _bytes_left_for_move(store: LmdbStore) -> int:

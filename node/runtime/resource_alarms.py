@@ -18,6 +18,7 @@ from node.management.memory_holders import MemoryHolders
 from node.management.view.node import NodeView
 from node.net.buffers.budget import SocketBudget
 from node.runtime.out_of_memory import OomRecovery
+from node.runtime.space_record import SpaceRecord
 from node.session.flow_control.memory_guard import Room
 from node.storage.environment import Environment
 from node.storage.errors import SuspectStore
@@ -37,6 +38,8 @@ IDLE_DISK_CHECK_MS, DEEP_IDLE_DISK_CHECK_MS = 1_000, 5_000
 """An idle node writes nothing, so it measures its disk only so often."""
 CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 """The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
+SHRINK_BYTES_MIN = 32 << 20
+"""A store does not shrink by itself for less."""
 PROVISIONAL_MS_MAX = 10_000
 """Requests wait while a memory alarm is provisional. So it is confirmed after this time, however slow the disk is."""
 SHED_TEXT = (
@@ -73,6 +76,8 @@ class ResourceAlarms:
         self._memory_reports = core.memory_reports
         self._memory_reports.cache_limits.append(store.limit_cache)
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
+        self._space_record = SpaceRecord(store.environment, config.processes)
+        self._config = config
         self._view = NodeView(core)
         self._disk_advice = DiskAdvice(self._view)
         self._host = core.host
@@ -92,7 +97,7 @@ class ResourceAlarms:
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
-        self._disk_shortage = self._disk_alarm.poll(self._host.clock.now_ms)
+        self._disk_shortage = self._measure_disk(self._host.clock.now_ms)
         self._memory_holders.start()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
@@ -107,7 +112,7 @@ class ResourceAlarms:
         if now_ms - self._measured_ms > pause_ms - POLL_MS and self._disk_measurement is None:
             self._measured_ms = now_ms
             self._disk_measurement = asyncio.get_running_loop().run_in_executor(
-                self._thread, self._disk_alarm.poll, now_ms
+                self._thread, self._measure_disk, now_ms
             )
             self._disk_measurement.add_done_callback(self._on_measured)
         self._memory_alarm.limit_bytes = self._memory_limit.poll()
@@ -127,6 +132,11 @@ class ResourceAlarms:
             self._thread.submit(self._oom_recovery.write)
             if not self._oom_recovery.is_starting:
                 swap.stop()
+
+    def _measure_disk(self, now_ms: int) -> str | None:
+        shortage = self._disk_alarm.poll(now_ms)
+        self._space_record.update(now_ms)
+        return shortage
 
     def _poll_memory(self) -> str | None:
         alarm = self._memory_alarm
@@ -219,6 +229,17 @@ class ResourceAlarms:
             reclaim_memory(self._store, self._writer)
         if self._disk_shortage is not None or self._is_any_disk_blocking():
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
+        if self._keeps_space_from_others() and self._writer.shrinker.error is None:
+            self._writer.shrink()
+
+    def _keeps_space_from_others(self) -> bool:
+        """Whether other processes or exclusive queues lack the space that this store has freed, and LMDB keeps."""
+        space = self._environment.space
+        required_bytes = max(self._config.disk_free_bytes_min, space.low_bytes)
+        is_disk_low = space.reachable_bytes - space.allocated_bytes < required_bytes
+        has_spare = self._disk_shortage is None and space.reclaimable_bytes >= SHRINK_BYTES_MIN
+        has_others = self._config.processes > 1 or self._view.exclusive_backlogs.disk_bytes > 0
+        return is_disk_low and has_spare and has_others
 
 
 class DiskAlarm:

@@ -727,7 +727,7 @@ class Frontend:
         self._context.stalled.pop(session.conn, None)
         self._context.faults.guard(session, session.lose)
         self._context.output_budget.remove(session)  # its socket reports unread bytes also after `end`
-        return Close(session.conn, session.core.client_closes_first)
+        return Close(session.conn, session.core.client_closes_first, session.awaits_reader)
 
     def _flush_stalled(self) -> None:
         stalled = self._context.stalled

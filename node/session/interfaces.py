@@ -288,10 +288,12 @@ class Close(NamedTuple):
 
     Args:
         client_first: the client was sent close-ok. It has a grace period in which to close the socket itself.
+        awaits_reader: the client has stalled. Its socket stays until it has room for the output, or for a long time.
     """
 
     conn: int
     client_first: bool = False
+    awaits_reader: bool = False
 
 
 class Abort(NamedTuple):

@@ -40,6 +40,10 @@ class DiskSpace:
         free_bytes: what the store can still take.
         allocated_bytes, used_bytes: what LMDB's file takes on the disk, and how much of that holds data.
         reclaimable_bytes: about what `shrink` would give back.
+        disk_bytes: the size of the file system.
+        reachable_bytes: what LMDB's file takes, and what the disk has left. Less than `map_bytes`, it bounds the store.
+        node_bytes_max: the most that the stores of this node have ever been able to reach together; 0: unknown.
+        fixed_bytes: what even an empty store takes, for its journal and its reserve.
         is_full: the rest of the space must be kept for the writes that make space.
         on_full: gets each new value of `is_full`, on the thread that has changed it.
         low_bytes: with less free space, publishers must wait, whatever the configuration allows.
@@ -70,6 +74,8 @@ class DiskSpace:
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
         self._unmeasured_bytes = 0  # what it has taken since
         self.free_bytes = self.low_bytes = 0
+        self.disk_bytes = self.reachable_bytes = self.map_bytes = self.node_bytes_max = 0
+        self.fixed_bytes = self._reserve_bytes + SEGMENTS * segment_bytes
         self.is_full = False
         self.on_full: Callable[[bool], None] = lambda _: None
         self.stalled: set[str] = set()
@@ -119,10 +125,12 @@ class DiskSpace:
         kept = max(self._reserve_bytes, self._sparse_file.reserve_bytes) + (end - used) // FREE_LIST_DIVISOR
         self.reclaimable_bytes = max(0, allocated - used - kept)
         owned = max(used if self._is_sparse else end, allocated)
-        self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - used
+        self.disk_bytes, self.map_bytes = disk.f_blocks * disk.f_frsize, map_bytes
+        self.reachable_bytes = owned + disk.f_bavail * disk.f_frsize
+        self._capacity_bytes = min(map_bytes, self.reachable_bytes) - used
         self._unmeasured_bytes = 0
         journal_bytes = self._reserve_bytes // RESERVE_SEGMENTS * SEGMENTS
-        largest = min(map_bytes, max(0, disk.f_blocks * disk.f_frsize - journal_bytes))
+        largest = min(map_bytes, max(0, self.disk_bytes - journal_bytes))
         self.low_bytes = min(self._reserve_bytes, largest // 4)
         self.update()
 

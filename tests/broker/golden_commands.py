@@ -42,6 +42,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.dedup_ids import pack_digests
+from node.broker.queues.commands.eviction import evict_letters
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import Move, enqueue_copied, lost_messages_placeholder
@@ -341,7 +342,8 @@ def _waiting_letters(rng: random.Random) -> Parts:
     aside = waiting_letters.set_aside(uid, last, targets, is_partial=bool(targets) and rng.random() < 0.3)
     retried = waiting_letters.retried(uid, target, rng.randint(0, last), Exit.FORWARDED, rng.choice((0, 2)))
     released, dropped = waiting_letters.release(uid, target), waiting_letters.drop_unroutable(uid, last // 2)
-    return rng.choice((aside, aside + retried, retried, released, aside + released, aside + dropped))
+    evicted = aside + evict_letters(1, uid)
+    return rng.choice((aside, aside + retried, retried, released, aside + released, aside + dropped, evicted))
 
 
 def _refused_move(rng: random.Random) -> Parts:

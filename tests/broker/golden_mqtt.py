@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts, QueueConfig
+from node.broker.queues.commands.eviction import take_eviction_turn
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.retained import UNDATED, Date
 from tests.broker.old_commands import list_sessions
@@ -31,7 +32,9 @@ def _connect(rng: random.Random, ts: int) -> Parts:
         ending = {"expiry_s": rng.choice((0, 2, 60)), "first_unsent": rng.choice((0, 5))}
         ending["heard_ts"] = rng.choice((0, ts - 500))
         made += mqtt.end_connection(1, *owner, has_will=rng.random() < 0.7, **ending)
-        made += mqtt.take_eviction_turn(1) + mqtt.evict(1, rng.choice((owner[1], 0, 1, 1)), uid)
+        made += take_eviction_turn(1) + mqtt.evict(1, rng.choice((owner[1], 0, 1, 1)), uid)
+    elif rng.random() < 0.3:
+        made += mqtt.evict(1, owner[1], uid, is_stalled=True)
     if rng.random() < 0.4:
         made += _open(rng, connection, vhost, client_id, clean_start=False)
         made += mqtt.attach_session(1, *owner, uid, consumer + 100, window=3)

@@ -1,14 +1,17 @@
-"""Disconnected MQTT sessions end only if that averts the disk alarm, and no more of them than it takes."""
+"""Backlogs are evicted only if they fill the disk and that averts its alarm, and no more of them than it takes."""
 
 import pytest
 
-from node.broker.queues.mqtt import evictions
-from node.broker.queues.mqtt.evictions import TURN_MS
+from node.broker.queues.evictions import TURN_MS
+from node.broker.queues.state.books import Exit
 from node.broker.topics.subscriptions import session_queue_name
-from node.control.mqtt import eviction
-from node.control.usage_reports import DiskGauges
+from node.broker.version import Behaviour
+from node.control.eviction import loop as eviction
+from node.control.eviction import stalls
+from node.control.usage_reports import BacklogReport, DiskGauges, Space
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet
+from tests.sim.cluster import SimClient
 
 MESSAGE_BYTES = 1_000
 MARGIN_BYTES = 10 * MESSAGE_BYTES
@@ -18,6 +21,7 @@ REVIEW_MS = 8_000
 @pytest.fixture
 def fleet(monkeypatch: pytest.MonkeyPatch) -> Fleet:
     monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+    monkeypatch.setattr(stalls, "STALL_MS", 4_000)
     return Fleet()
 
 
@@ -41,10 +45,16 @@ def leave_backlogs(fleet: Fleet, **counts: int) -> None:
 
 
 def set_disks(
-    fleet: Fleet, free_bytes: int, *, nodes: tuple[int, ...] = (1, 2, 3), shard_bytes: int = 0
+    fleet: Fleet,
+    free_bytes: int,
+    *,
+    nodes: tuple[int, ...] = (1, 2, 3),
+    shard_bytes: int = 0,
+    space_bytes: int = 0,
 ) -> None:
+    gauges = DiskGauges(lambda _: shard_bytes, lambda: free_bytes, space=lambda: Space(space_bytes))
     for node in nodes:
-        fleet.cores[node].loops.usage_reports._disk = DiskGauges(lambda _: shard_bytes, lambda: free_bytes)
+        fleet.cores[node].loops.usage_reports._disk = gauges
 
 
 def survivors(fleet: Fleet, *client_ids: str) -> list[str]:
@@ -64,15 +74,17 @@ def test_all_nodes_at_once_end_only_the_largest_and_its_client_is_told(fleet: Fl
     assert (kept.connack.is_present, len(kept.messages())) == (True, 40)
 
 
-@pytest.mark.parametrize(("backlog_max", "expected"), [(49, ""), (50, "a")])
-def test_connected_client_that_is_far_behind_does_not_fill_the_disk(
-    fleet: Fleet, backlog_max: int, expected: str, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("is_acknowledging", "expected"), [(False, ""), (True, "a")])
+def test_connected_client_loses_its_session_only_if_it_has_stalled(
+    fleet: Fleet, is_acknowledging: bool, expected: str
 ) -> None:
-    monkeypatch.setattr(evictions, "SHORT_QUEUE_MESSAGES_MAX", backlog_max)
-    subscribe(fleet, "a")
+    device = subscribe(fleet, "a")
     fill(fleet, "a", 50)
     set_disks(fleet, 0)
-    fleet.wait(REVIEW_MS)
+    for packet in device.take()[: 2 * REVIEW_MS // 1_000]:
+        fleet.wait(1_000)
+        if is_acknowledging:
+            device.send(wire.ack("PUBACK", packet.packet_id))
     assert survivors(fleet, "a") == [*expected]
     assert fleet.persistent("a").connack.is_present == bool(expected)
 
@@ -80,6 +92,8 @@ def test_connected_client_that_is_far_behind_does_not_fill_the_disk(
 def test_node_does_not_act_in_the_turn_of_another(fleet: Fleet) -> None:
     leave_backlogs(fleet, a=50, b=40, c=30)
     for node, expected in ((1, "bc"), (2, "bc"), (1, "c")):
+        if node == 2:
+            fill(fleet, "b", 50)  # it takes the space that the first has left
         set_disks(fleet, 0, nodes=(node,))
         fleet.wait(REVIEW_MS)
         assert survivors(fleet, *"abc") == [*expected]
@@ -118,7 +132,7 @@ def test_session_stays_while_the_disk_gains_space(fleet: Fleet) -> None:
         set_disks(fleet, free_bytes)
         if free_bytes == -REVIEW_MS:
             for core in fleet.cores.values():
-                core.service(eviction.SessionEviction)._free_bytes.clear()
+                core.loops.eviction._free_bytes.clear()
         fleet.wait(500)
     assert survivors(fleet, "a") == ["a"]
 
@@ -153,3 +167,111 @@ def test_backlog_of_a_shared_subscription_ends_with_all_its_members(
     assert survivors(fleet, *"abc") == [*expected]
     assert ("mqtt-share-g/t" in fleet.queue_names()) == is_one_connected
     assert fleet.persistent("b").connack.is_present == is_one_connected
+
+
+@pytest.mark.parametrize(("space_bytes", "expected"), [(100_000, ""), (120_000, "a")])
+def test_backlogs_must_have_taken_half_of_the_space_that_the_node_once_had(
+    fleet: Fleet, space_bytes: int, expected: str
+) -> None:
+    """The rest has gone to the files of another program."""
+    leave_backlogs(fleet, a=50)
+    set_disks(fleet, 0, nodes=(3,), space_bytes=space_bytes)
+    fleet.wait(REVIEW_MS)
+    assert survivors(fleet, "a") == [*expected]
+
+
+def test_space_that_is_taken_again_before_it_shows_lets_the_next_session_end(fleet: Fleet) -> None:
+    leave_backlogs(fleet, a=50, b=40)
+    set_disks(fleet, 0, nodes=(1,))
+    fleet.wait(REVIEW_MS)
+    assert survivors(fleet, *"ab") == ["b"]
+    fill(fleet, "b", 50)
+    fleet.wait(REVIEW_MS)
+    assert survivors(fleet, *"ab") == []
+    losses = fleet.cores[1].loops.eviction.losses
+    assert (losses.backlogs, losses.messages) == ({"mqtt_session": 2}, {"mqtt_session": 140})
+
+
+@pytest.mark.parametrize(
+    ("sibling", "expected"),
+    [
+        pytest.param(BacklogReport(), "a", id="its ordinary queues fill the disk"),
+        pytest.param(BacklogReport(60_000, 30_000), "", id="the backlogs of both do"),
+        pytest.param(BacklogReport(60_000, 60_000), "a", id="it has the largest"),
+    ],
+)
+def test_process_reckons_with_the_others_on_its_disk(
+    fleet: Fleet, sibling: BacklogReport, expected: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(eviction, "MARGIN_BYTES_MAX", MARGIN_BYTES)
+    leave_backlogs(fleet, a=50)
+    monkeypatch.setattr(fleet.cores[1].loops.usage_reports, "sibling_backlogs", lambda: {4: sibling})
+    set_disks(fleet, 0, nodes=(1,), space_bytes=200_000)
+    fleet.wait(REVIEW_MS)
+    assert survivors(fleet, "a") == [*expected]
+
+
+def test_replica_goes_to_a_node_with_room_before_anything_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    """These gauges raise no alarm, so the replica does not leave, as if its zone forbade that."""
+    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+    fleet = Fleet(4, shards=1)
+    leave_backlogs(fleet, a=50)
+    set_disks(fleet, -1, nodes=(next(node for node, core in fleet.cores.items() if core.shards),))
+    fleet.wait(eviction.EVACUATION_MS_MAX - 2_000)
+    assert survivors(fleet, "a") == ["a"]
+    fleet.wait(REVIEW_MS)
+    assert survivors(fleet, "a") == []
+
+
+def reject_into_nowhere(fleet: Fleet, count: int, *, also_to: str = "", **arguments: str) -> SimClient:
+    """The queue `jobs` has so many waiting dead letters, and one ready message."""
+    client = fleet.amqp()
+    client.amqp.declare(1, "jobs", {"x-dead-letter-exchange": "missing", **arguments}, durable=True)
+    client.amqp.bind(1, "jobs", "amq.fanout")
+    if also_to:
+        client.amqp.declare(1, also_to, durable=True)
+        client.amqp.bind(1, also_to, "amq.fanout")
+    fleet.finish(client)
+    for _ in range(count + 1):
+        client.amqp.publish(1, "amq.fanout", "", bytes(MESSAGE_BYTES))
+    for tag in range(1, count + 1):
+        client.amqp.get(1, "jobs")
+        fleet.finish(client)
+        client.amqp.reject(1, tag, requeue=False)
+    fleet.finish(client)
+    return client
+
+
+@pytest.mark.parametrize(
+    ("options", "evicted"),
+    [
+        pytest.param({}, 25, id="by default"),
+        pytest.param(
+            {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}, 0, id="at-least-once"
+        ),
+        pytest.param({"also_to": "archive"}, 0, id="another queue keeps their space"),
+    ],
+)
+def test_waiting_dead_letters_are_evicted_and_their_queue_stays(
+    options: dict[str, str], evicted: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+    fleet = Fleet(shards=1)
+    reject_into_nowhere(fleet, 25, **options)
+    set_disks(fleet, 0)
+    fleet.wait(REVIEW_MS)
+    for core in fleet.cores.values():
+        uid, machine = core.metadata.topology.queue("/", "jobs").uid, core.shards[1]
+        assert (machine.counts(uid)[0], machine.waiting(uid)[1]) == (1, 25 - evicted)
+        assert machine.stored_queues()[uid].books.left.get(Exit.EVICTED, 0) == evicted
+    assert sum([core.loops.eviction.losses.messages.total() for core in fleet.cores.values()]) == evicted
+
+
+def test_dead_letters_stay_until_the_upgrade_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+    fleet = Fleet(shards=1, upgraded_from=Behaviour.RELEASE_1_3)
+    reject_into_nowhere(fleet, 25)
+    set_disks(fleet, 0)
+    fleet.wait(REVIEW_MS)
+    core = fleet.cores[1]
+    assert core.shards[1].waiting(core.metadata.topology.queue("/", "jobs").uid)[1] == 25

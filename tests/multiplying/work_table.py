@@ -33,12 +33,18 @@ from node.broker.queues.commands import (
     links,
 )
 from node.broker.queues.commands.consuming import await_acks
+from node.broker.queues.commands.eviction import evict_letters, take_eviction_turn
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
-from node.broker.queues.commands.waiting_letters import drop_unroutable, release, retried, set_aside
+from node.broker.queues.commands.waiting_letters import (
+    drop_unroutable,
+    release,
+    retried,
+    set_aside,
+)
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
 from node.broker.queues.moves.copy_commands import drop_copy
@@ -281,6 +287,7 @@ SHARD_ROWS = (
     Row(K.DEAD_LETTERS_RETRIED, lambda _: _AWAIT_OTHER + retried(Q, OTHER, 300, Exit.FORWARDED, 0)),
     Row(K.RELEASE_DEAD_LETTERS, lambda _: _AWAIT_OTHER + release(Q, OTHER)),
     Row(K.DROP_UNROUTABLE_LETTERS, lambda _: set_aside(Q, 300, ()) + drop_unroutable(Q, 300)),
+    Row(K.EVICT_LETTERS, lambda _: _AWAIT_OTHER + evict_letters(1, Q)),
     Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
     Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),
     Row(K.DROP_ALL_SOURCES, lambda _: commands.drop_all_sources(), {"queues": SCAN}),
@@ -350,7 +357,7 @@ SHARD_ROWS = (
             date=Date(1, 1),
         ),
     ),
-    Row(K.TAKE_EVICTION_TURN, lambda _: mqtt.take_eviction_turn(1)),
+    Row(K.TAKE_EVICTION_TURN, lambda _: take_eviction_turn(1)),
     Row(K.EVICT, lambda _: commands.detach(1, FIRST) + mqtt.evict(1, 0, Q), _DROP),
     Row(K.READ_RETAINED, lambda _: mqtt.read_retained(1, VHOST, ["#"], (0, ""))),
     Row(K.LIST_TOPICS, lambda _: mqtt.list_topics(1, VHOST, "t", "", 10)),

@@ -99,6 +99,20 @@ async def _grace_period_after_close_ok_ends() -> None:
     server.listener.close()
 
 
+async def _evicted_client_that_reads_late_still_gets_the_reason() -> None:
+    server = Server()
+    await server.start([server.socket])
+    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("node.net.client_socket.LINGER_S", 0.01)
+        server.listener.execute([Write(1, [bytes(16 << 20), b"reason"]), Close(1, awaits_reader=True)])
+        await asyncio.sleep(0.05)  # its timer comes after that of the linger
+    assert (await reader.read()).endswith(b"reason")
+    writer.close()
+    server.listener.close()
+
+
 async def _frames_behind_the_close_reset_nothing() -> None:
     """A client may have more to send than its connection.close; it still reads the answer and a clean end."""
     server = Server()
@@ -402,6 +416,7 @@ SCENARIOS = [
     _bytes_go_both_ways,
     _a_ping_is_answered_without_a_turn,
     _client_closes_first_after_close_ok,
+    _evicted_client_that_reads_late_still_gets_the_reason,
     _grace_period_after_close_ok_ends,
     _frames_behind_the_close_reset_nothing,
     _slow_readers_are_reported,

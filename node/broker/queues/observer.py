@@ -50,6 +50,7 @@ ALWAYS_TRACED_EXITS: Final = {
     Exit.ABANDONED: "dead_letter_abandoned",
     Exit.UNREADABLE: "dead_letter_unreadable",
     Exit.WAITING_LIMIT: "dead_letter_waiting_limit",
+    Exit.EVICTED: "dead_letter_evicted",
 }
 """The exits that are noted of any message, with their events."""
 _EVENTS_BY_EXIT: Final = ALWAYS_TRACED_EXITS | {

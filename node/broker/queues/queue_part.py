@@ -84,6 +84,7 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
     CommandKind.DEAD_LETTERS_RETRIED: waiting_letters.retried,
     CommandKind.RELEASE_DEAD_LETTERS: waiting_letters.release,
     CommandKind.DROP_UNROUTABLE_LETTERS: waiting_letters.drop_unroutable,
+    CommandKind.EVICT_LETTERS: waiting_letters.evict,
     CommandKind.DROP_OUTBOX: internal.drop_outbox,
     CommandKind.DROP_SOURCE: internal.drop_source,
     CommandKind.PROBE: admin.probe,

@@ -1,1 +1,1 @@
-"""The control loops of MQTT: the work of the leaders of shards, and the eviction of sessions from a full disk."""
+"""The control loops of MQTT: the work of the leaders of shards, and sessions as backlogs that can be evicted."""

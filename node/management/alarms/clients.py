@@ -4,8 +4,9 @@ from collections.abc import Iterator
 
 from cluster.replication.envelope import Health
 from node.broker.queue_arguments import DEDUP_IDS_MAX
-from node.broker.queues.mqtt.evictions import NAMED_CLIENTS_MAX
+from node.broker.queues.evictions import NAMED_CLIENTS_MAX
 from node.broker.queues.mqtt.state import MqttState
+from node.control.eviction.kinds import WaitingDeadLetters
 from node.management.alarms.context import AlarmContext
 from node.management.finding import Finding, Text, join_with_commas, mention
 from node.management.waiting_letters import Cause, explain, read_waiting
@@ -119,12 +120,34 @@ def check_evicted_sessions(context: AlarmContext) -> Iterator[Finding]:
     if count > len(names):
         names.append(f"{count - len(names)} that the audit trail names")
     yield Finding(
-        "to avert the disk alarm, Warren has ended MQTT sessions that were away or far behind, with their messages: "
+        "to avert the disk alarm, Warren has ended MQTT sessions that were away or had stalled, with their messages: "
         + join_with_commas(names)
         + ";",
         "add disk space, or find the clients that will not return with `warren mqtt sessions`, "
         "and delete each session with `warren mqtt delete session CLIENT`; "
         "this alarm ends an hour after the last one",
+    )
+
+
+def check_evicted_backlogs(context: AlarmContext) -> Iterator[Finding]:
+    """Name the latest few exclusive queues and waiting dead letters that this node has evicted."""
+    losses = context.view.evicted_backlogs
+    if not losses.is_recent(context.now_ms):
+        return
+    names: list[Text | str] = []
+    for kind, vhost, name, messages in losses.recent:
+        if kind == WaitingDeadLetters.label:
+            what = f"{messages:,} dead letters that waited in queue {name!r}"
+        else:
+            queue = f"exclusive queue {name!r}" if name else "a queue of direct replies"
+            what = f"{queue} with {messages:,} messages for a stalled subscriber"
+        names.append(mention("queue", f"{what} in vhost {vhost!r}", vhost=vhost, name=name))
+    if losses.recent_count > len(names):
+        names.append(f"{losses.recent_count - len(names)} more that the audit trail names")
+    yield Finding(
+        "to avert the disk alarm, this node has dropped " + join_with_commas(names) + ";",
+        "add disk space, or remove the cause: let dead letters reach a queue, and subscribers read and acknowledge; "
+        "this alarm ends an hour after the last one, or with a restart",
     )
 
 

@@ -63,6 +63,7 @@ ALARMS: Final = (
     Alarm("internal_error", Severity.WARNING, clients.check_internal_errors),
     Alarm("dedup_window", Severity.WARNING, clients.check_early_evictions),
     Alarm("sessions_evicted", Severity.WARNING, clients.check_evicted_sessions),
+    Alarm("backlogs_evicted", Severity.WARNING, clients.check_evicted_backlogs),
     Alarm("disk", Severity.CRITICAL, None),
     Alarm("memory", Severity.CRITICAL, None),
     Alarm("out_of_memory", Severity.CRITICAL, None),

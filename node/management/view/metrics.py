@@ -16,7 +16,12 @@ class CoreMetrics:
         self._confirm_latencies, self._commit_latencies = _CumulativeHistogram(), _CumulativeHistogram()
 
     def of_parts(self) -> list[Metric]:
-        return [*_node(self._core), *_replication_metrics(self._core), *_relay_metrics(self._core)]
+        return [
+            *_node(self._core),
+            *_replication_metrics(self._core),
+            *_relay_metrics(self._core),
+            *_eviction_metrics(self._core),
+        ]
 
     def of_firehose(self) -> Metric:
         text = "Copies of the firehose that were not made or not stored."
@@ -163,6 +168,21 @@ def _replication_metrics(core: NodeCore) -> list[Metric]:
         Metric.counter(
             "hollowing_freed_bytes", "Dead messages taken out of old log entries.", hollower.freed_bytes
         ),
+    ]
+
+
+def _eviction_metrics(core: NodeCore) -> list[Metric]:
+    losses, labels = core.loops.eviction.losses, [kind.label for kind in core.loops.eviction.kinds]
+    return [
+        Metric.counter(name, text, samples_by_label("kind", {label: counts[label] for label in labels}))
+        for name, text, counts in (
+            (
+                "evicted_backlogs",
+                "Backlogs that this node has evicted to avert the disk alarm.",
+                losses.backlogs,
+            ),
+            ("evicted_messages", "The messages of those backlogs.", losses.messages),
+        )
     ]
 
 

@@ -41,6 +41,7 @@ class NodeView:
         self.queues: Final[Mapping[int, QueueMachine]] = core.queues
         self.exit_counts: Final[Mapping[tuple[Exit, bool, bool], int]] = core.exit_counts.counts
         self.evicted_names: Final[Mapping[RememberedState, int]] = core.loops.name_eviction.evicted
+        self.evicted_backlogs: Final = core.loops.eviction.losses
         self.given_up_moves: Final[Sequence[tuple[int, MovePlan, str]]] = core.loops.moves.transfers.given_up
         self.paused_jobs: Final = core.loops.leader_tasks.paused_jobs
         self.exclusive_backlogs: Final = core.loops.exclusive_backlogs

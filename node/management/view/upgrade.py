@@ -12,6 +12,7 @@ CURES: Final[tuple[str, ...]] = (
     "Dead letters that have waited never go to a temporary queue, and failed ones push out no expired ones.",
     "Waiting dead letters can be browsed, dumped, moved, redriven and removed.",
     "A shared MQTT subscription drops what none of its members may read, and such messages block no member.",
+    "Waiting dead letters and stalled MQTT clients cannot fill the disk.",
 )
 """What needs the newest version, in the words of users: each `Capability`, and each new rule of `apply`."""
 

@@ -7,7 +7,7 @@ from node.config.settings import Config
 from node.net.websocket.endpoint import Endpoint
 from node.protocols.mqtt.options import MqttOptions
 from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
-lazy from node.control.mqtt.eviction import SessionEviction
+lazy from node.control.mqtt.eviction import MqttSessions
 lazy from node.control.mqtt.leader import MqttLeader, will_jobs
 lazy from node.core import NodeCore
 lazy from node.protocols.mqtt.session.service import MqttService
@@ -19,10 +19,9 @@ lazy from node.session.control_loop import Service
 def mqtt_services(options: MqttOptions, core: NodeCore) -> list[Service]:
     service = MqttService(options, core.frontend)
     core.loops.leader_tasks.add(will_jobs(service))
-    eviction = SessionEviction(
-        service, core.host.groups, core.shards, core.loops.usage_reports, core.loops.auditor
-    )
-    return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service), eviction]
+    eviction = core.loops.eviction
+    eviction.kinds.append(MqttSessions(service, core.host, core.shards, core.loops.auditor, eviction.losses))
+    return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service)]
 
 
 def _sessions(_config: Config, core: NodeCore, port: ClientPort) -> SessionFactory:

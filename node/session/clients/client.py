@@ -60,6 +60,7 @@ class ClientSession(ClientConnection):
         traffic: the message counters of its vhost.
         connected_ms: when its socket was accepted.
         has_hung_up: the client sends no more, and the session stays only while it `has_input`.
+        awaits_reader: the client has stalled, and must yet learn why it is closed; see `Close`.
         held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
         has_metadata_state: the client has declared an exclusive queue, or counts for a connection limit.
         placed_queues: how many queues it has had a shard chosen for.
@@ -70,6 +71,7 @@ class ClientSession(ClientConnection):
     __slots__ = (
         "_token_timer",
         "_unread_reply_bytes",
+        "awaits_reader",
         "certified_user",
         "client_id",
         "connected_ms",
@@ -120,7 +122,7 @@ class ClientSession(ClientConnection):
         self.traffic = context.counters.vhost("")
         self.connected_ms = context.node.now_ms()
         self.timer_due_ms = NEVER_MS
-        self.has_hung_up = self.has_metadata_state = False
+        self.has_hung_up = self.has_metadata_state = self.awaits_reader = False
         self.waiting_login: Waiter | None = None
         self.opening: Opening | None = None
         self.held_bytes = self.placed_queues = 0
@@ -160,6 +162,11 @@ class ClientSession(ClientConnection):
     @abstractmethod
     def read_permissions(self) -> Iterable[ReadPermission]:
         """Those of its subscriptions, unless each message is checked; see revocation.py."""
+
+    @property
+    def hears_of_cancels(self) -> bool:
+        """Whether the client is told when the broker cancels one of its consumers."""
+        return True
 
     def lock_out(self, error: AmqpError) -> None:
         """Close the connection, because its user may do nothing any more."""

@@ -21,6 +21,7 @@ from node.broker.queues.commands import (
     waiting_letters,
 )
 from node.broker.queues.commands.consuming import await_acks
+from node.broker.queues.commands.eviction import evict_letters, take_eviction_turn
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.provenance import NO_PROVENANCE
@@ -148,6 +149,7 @@ VALID = [
     waiting_letters.retried(4, 7, 1, 32, 0),
     waiting_letters.release(4, 7),
     waiting_letters.drop_unroutable(4, 2),
+    evict_letters(1, 4),
     commands.trace({0: commands.TraceFlag(1, 0, 5, False, MessageIds("x", "key", "id"))}),
     enqueue_with([2, 7], 2, packed(2, 2), named=PublishingIds(b"a", bytes(15) + b"\1")),
     streams.declare_publisher(REQUEST_ID, 2, b"a"),
@@ -159,7 +161,7 @@ VALID = [
     mqtt.store_retained(
         REQUEST_ID, 1, [mqtt.Retained("t", packed(1))], count_max=9, bytes_max=99, date=Date(5, 1)
     ),
-    mqtt.take_eviction_turn(REQUEST_ID),
+    take_eviction_turn(REQUEST_ID),
     mqtt.evict(REQUEST_ID, 0, 7),
     prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
     unless_refused(()),

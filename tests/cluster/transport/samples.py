@@ -85,7 +85,7 @@ PEER_MESSAGES: list[PeerMessage] = [
     Flows(4, ((5, 6, 7, 1), (8, 0, 0, 0))),
     FlowSubscription(4, (5,)),
     StoredBytes(4, Counter()),
-    UsageReport(9, ((4, 5, 6),)),
+    UsageReport(9, ((4, 5, 6),), 8, 7),
     MemoryReport(0, 0),
     DiskReport(7, 8, 9, ((4, 5, 6),)),
     UnreadReport(((1 << 40, 6), (7, 8))),

@@ -1425,7 +1425,7 @@ spec:
         description: '`warren status` says more.'
         summary: '{{ $labels.instance }} shows the alarm {{ $labels.alarm }}'
       expr: max by (job, instance, alarm) (warren_alarm{job="shop-warren-nodes", namespace="sales",
-        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"})
+        alarm!~"time|move_stuck|few_replicas|placement|no_seeds|internal_error|link_stalled|dedup_window|sessions_evicted|backlogs_evicted|work_paused|dead_letters|slow_subscriber|loop_full|scrub|standby_behind|retired"})
         > 0
       for: 1m
       labels:
@@ -1463,8 +1463,19 @@ spec:
       annotations:
         description: Their messages are gone. `warren status` names the clients. Add
           disk space.
-        summary: disconnected MQTT sessions were ended to avert the disk alarm
+        summary: MQTT sessions were ended to avert the disk alarm
       expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"sessions_evicted"})
+        > 0
+      for: 1m
+      labels:
+        severity: warning
+    - alert: WarrenBacklogsWereEvicted
+      annotations:
+        description: Their messages are gone. `warren status` names the queues. Add
+          disk space.
+        summary: exclusive queues or waiting dead letters were dropped to avert the
+          disk alarm
+      expr: max by (job) (warren_alarm{job="shop-warren-nodes", namespace="sales", alarm=~"backlogs_evicted"})
         > 0
       for: 1m
       labels:

@@ -311,6 +311,8 @@ GROUNDS: dict[Exit, Ground] = {
     ),
     # The faults of the swarm always leave an intact replica, so there it is never allowed.
     Exit.UNREADABLE: Ground("damage to every replica", lambda *_: False),
+    # Nor do the messages of a run fill any disk.
+    Exit.EVICTED: Ground("waiting letters that fill the disk", lambda *_: False),
 }
 DEAD_LETTER_EXITS = (Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT)
 

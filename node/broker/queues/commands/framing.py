@@ -126,6 +126,7 @@ class CommandKind(IntEnum):
     SKIP_NUMBERS = 97
     REPORT_UNSENT = 98
     DROP_UNROUTABLE_LETTERS = 99
+    EVICT_LETTERS = 100
 
 
 # Read for each command. A constant is faster than an attribute of an enum.

@@ -11,6 +11,7 @@ from node.broker.queues.commands import Range
 from node.broker.queues.commands.framing import MalformedCommand, decode_exact, decode_head, decode_u64_pair
 from node.broker.queues.commands.waiting_letters import AWAITED_TARGET, RETRIED_STRUCT, SET_ASIDE_HEAD
 from node.broker.queues.engine import Engine
+from node.broker.queues.evictions import RECORD_OVERHEAD_BYTES
 from node.broker.queues.handlers.outbox_exits import OutboxExits
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import EXITS_FROM_OUTBOX, Exit
@@ -130,7 +131,21 @@ def follow_settings(engine: Engine, queue: Queue, before: Settings) -> Steps[Non
     engine.index_waiting_letters(queue)
 
 
-def abandon(queue: Queue, end: int | None = None) -> None:
+def evict(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    request_id, uid = decode_u64_pair(data, body, end)
+    if engine.version < Behaviour.RELEASE_1_4:
+        raise MalformedCommand
+    queue, count = _queue(engine, uid), 0
+    if queue is not None and (waiting := queue.outbox.waiting) and not queue.settings.keeps_every_dead_letter:
+        count, size_bytes = waiting.message_count, waiting.size_bytes
+        abandon(queue, reason=Exit.EVICTED)
+        count -= waiting.message_count
+        engine.evicted_bytes += size_bytes - waiting.size_bytes + RECORD_OVERHEAD_BYTES * count
+        _finish(engine, queue)
+    engine.effects.reply(meta, request_id, count)
+
+
+def abandon(queue: Queue, end: int | None = None, reason: Exit = Exit.ABANDONED) -> None:
     """Drop the letters that wait, but for those that somebody has moved. `Engine.index_waiting_letters` must follow.
 
     A line stays whole if it has a message from the log index `end` on.
@@ -142,7 +157,7 @@ def abandon(queue: Queue, end: int | None = None) -> None:
         runs, blocks = line.unpacked_runs(), [block for _, block in line.blocks]
         if key.kind is not LineKind.MOVED and (end is None or packed.are_before(end, runs, blocks)):
             waiting.remove(key)
-            queue.count_exit(Exit.ABANDONED, line.message_count, runs, blocks)
+            queue.count_exit(reason, line.message_count, runs, blocks)
             queue.gone += runs
             queue.drop_blocks(blocks, line.size_bytes - size_of(runs))
 

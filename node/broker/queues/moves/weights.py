@@ -10,12 +10,13 @@ from dataclasses import dataclass, field
 from heapq import nlargest
 from itertools import chain
 from statistics import fmean
+from typing import Protocol
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.places import Place
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run
 
 OVERHEAD_BYTES = 64
 OVERHEAD_BYTES_MAX = 4096
@@ -29,6 +30,14 @@ SHARED_FRACTION_MAX = 0.25
 QUEUE_SCAN_COST = 4
 BLOCK_SCAN_COST = 16
 """To look at a queue with messages, or into a block. To pass over either costs 1."""
+
+
+class RunHolder(Protocol):
+    """A queue, or a part of one."""
+
+    def unpacked_runs(self) -> list[Run]: ...
+
+    def blocks(self) -> Iterator[bytes]: ...
 
 
 @dataclass(slots=True)
@@ -107,7 +116,7 @@ def weigh(machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> Generato
     return Weights(by_uid, shared, total, 2 * total + OVERHEAD_BYTES_MAX * count * total / max(whole, 1))
 
 
-def sample_places(queue: Queue) -> list[Place]:
+def sample_places(queue: RunHolder) -> list[Place]:
     """Some of its messages, evenly spaced."""
     blocks = _sample_evenly(list(queue.blocks()), SAMPLES_PER_QUEUE)
     runs: list[Sequence[int]] = [
@@ -128,12 +137,14 @@ def _count_holding_queues(
     machine: QueueMachine, uids: list[int], places: set[Place]
 ) -> Generator[int, None, tuple[Counter[Place], dict[int, Place]]]:
     """How many of these queues have each message, and by uid one of the messages that it has."""
-    by_uid = yield from find_places(machine, uids if len(uids) > 1 else [], places)
+    by_uid = yield from find_places(
+        lambda uid: machine.stored_queues().get(uid), uids if len(uids) > 1 else [], places
+    )
     return Counter(chain.from_iterable(by_uid.values())), {uid: min(found) for uid, found in by_uid.items()}
 
 
 def find_places(
-    machine: QueueMachine, uids: list[int], places: set[Place]
+    holder_of: Callable[[int], RunHolder | None], uids: list[int], places: set[Place]
 ) -> Generator[int, None, dict[int, set[Place]]]:
     """By uid, which of these messages a queue has. Yields the cost of each step."""
     by_uid: dict[int, set[Place]] = {}
@@ -146,7 +157,7 @@ def find_places(
         return ((index, offset, each) for each in records[index, offset] if first <= each < first + count)
 
     for uid in uids:
-        if (queue := machine.stored_queues().get(uid)) is None:
+        if (queue := holder_of(uid)) is None:
             continue
         runs, blocks = queue.unpacked_runs(), list(queue.blocks())
         found = {place for run in runs if run[:2] in records for place in held(*run[:4])}

@@ -44,6 +44,7 @@ _ATTACH_STRUCT = struct.Struct(">QQQQQQ")
 _END_CONNECTION_STRUCT = struct.Struct(">QQQBIQ")
 _FREE_STALE_IDS_STRUCT = struct.Struct(">QQQQ")
 _EVICT_STRUCT = struct.Struct(">QQQ")
+_STALLED = b"\1"
 _PIN_QOS_STRUCT = struct.Struct(">QQQb")
 LIST_STRUCT = struct.Struct(">QQIB")
 _STORE_RETAINED_STRUCT = struct.Struct(">QQQQQQ")
@@ -273,22 +274,19 @@ def expire_queue(uid: int) -> Parts:
     return frame(CommandKind.EXPIRE_QUEUE, U64.pack(uid))
 
 
-def take_eviction_turn(request_id: int) -> Parts:
-    """The reply is 1, or 0 if another node has had the turn lately (`Behaviour.RELEASE_1_3`)."""
-    return frame(CommandKind.TAKE_EVICTION_TURN, U64.pack(request_id))
-
-
-def evict(request_id: int, session: int, uid: int) -> Parts:
+def evict(request_id: int, session: int, uid: int, *, is_stalled: bool = False) -> Parts:
     """End a session and its queue to free disk space (`Behaviour.RELEASE_1_3`). Session 0: only the queue.
 
-    The reply is 1, or 0 if it has ended already, or has a client or a consumer and is not `is_far_behind`.
+    The reply is 1, or 0 if it has ended already, or has a client or a consumer and is not `is_far_behind`. A session
+    that `is_stalled` ends even then (`Behaviour.RELEASE_1_4`).
     """
-    return frame(CommandKind.EVICT, _EVICT_STRUCT.pack(request_id, session, uid))
+    return frame(CommandKind.EVICT, _EVICT_STRUCT.pack(request_id, session, uid) + _STALLED * is_stalled)
 
 
-def decode_evict(data: bytes, body: int, end: int) -> tuple[int, int, int]:
-    request_id, session, uid = decode_exact(_EVICT_STRUCT, data, body, end)
-    return request_id, session, uid
+def decode_evict(data: bytes, body: int, end: int, *, takes_stalls: bool) -> tuple[int, int, int, bool]:
+    is_stalled = takes_stalls and data[body + _EVICT_STRUCT.size : end] == _STALLED
+    request_id, session, uid = decode_exact(_EVICT_STRUCT, data, body, end - is_stalled)
+    return request_id, session, uid, is_stalled
 
 
 def find_session(request_id: int, vhost: int, client_id: str) -> Parts:

@@ -9,10 +9,10 @@ from node.broker.effects import Overflowed, Rejection, Reply, SessionOpened, Sta
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.consuming import decode_settle, range_pairs
 from node.broker.queues.commands.framing import U64_PAIR, decode_u64, decode_u64_pair
+from node.broker.queues.evictions import RECORD_OVERHEAD_BYTES, is_far_behind
 from node.broker.queues.handlers import acks
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.mqtt import commands, deliveries, lifecycle, queries
-from node.broker.queues.mqtt.evictions import RECORD_OVERHEAD_BYTES, is_far_behind
 from node.broker.queues.mqtt.retained import UNDATED, Date, RetainedMessage
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
@@ -185,8 +185,10 @@ def take_eviction_turn(state: MqttState, meta: ApplyContext, data: bytes, body: 
 
 
 def evict(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    request_id, session_uid, uid = commands.decode_evict(data, body, end)
     engine = state.engine
+    request_id, session_uid, uid, is_stalled = commands.decode_evict(
+        data, body, end, takes_stalls=engine.version >= Behaviour.RELEASE_1_4
+    )
     session, queue = state.sessions.by_uid.get(session_uid), engine.queues.get(uid)
     is_consumed = queue is not None and queue.consumers.attached_count > 0
     if not session_uid:
@@ -194,7 +196,8 @@ def evict(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int
     elif session is None or session.queue_uid != uid:
         may_end = False
     else:
-        may_end = not (session.node or is_consumed) or (queue is not None and is_far_behind(queue))
+        is_away = not (session.node or is_consumed)
+        may_end = is_away or is_stalled or (queue is not None and is_far_behind(queue))
     if engine.version < Behaviour.RELEASE_1_3 or not may_end:
         engine.effects.reply(meta, request_id, 0)
         return

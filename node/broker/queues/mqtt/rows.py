@@ -29,7 +29,7 @@ from node.broker.queues.commands.fields import (
     unpack_flags,
 )
 from node.broker.queues.commands.framing import U64, U64_PAIR
-from node.broker.queues.mqtt.evictions import Evictions
+from node.broker.queues.evictions import Evictions
 from node.broker.queues.mqtt.retained import UNDATED, Date, RetainedMessage, RetainedStore, TopicKey
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState

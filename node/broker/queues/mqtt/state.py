@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from node.broker.queues.engine import Engine
-from node.broker.queues.mqtt.evictions import Evictions
+from node.broker.queues.evictions import Evictions
 from node.broker.queues.mqtt.retained import RetainedStore
 from node.broker.queues.mqtt.sessions import Sessions
 from node.broker.queues.mqtt.wills import DueWill, WillOutbox

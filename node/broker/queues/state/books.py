@@ -42,11 +42,14 @@ class Exit(IntEnum):
     UNROUTABLE = 33
     CYCLE = 34  # they have died in all their targets before
     TARGET_REFUSED = 35
-    ABANDONED = 36  # the dead letter exchange was taken away, they were purged or removed, or the outbox deleted
+    ABANDONED = (
+        36  # the dead letter exchange was taken away, they were purged or removed, or the outbox deleted
+    )
     UNREADABLE = 37  # no replica has their entry
     WAITING_LIMIT = 38  # the oldest expired and maxlen letters, at the bound of those that wait
     TRANSFERRED = 39  # as `FORWARDED`, for messages that were moved (`Behaviour.RELEASE_1_3`)
     TAKEN_BACK = 40  # the target of their move has not stored them, and their queue has received them again
+    EVICTED = 45  # they have waited, and filled the disk (`Behaviour.RELEASE_1_4`)
 
 
 ACKED: Final = Exit.ACKED  # enum attribute access is slow

@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import Any, assert_never
+from typing import Any, assert_never, override
 
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed
@@ -80,6 +80,11 @@ class AmqpSession(SessionWithChannels[AmqpChannel, ControlEvent]):
         self.core.send(0, ConnectionUnblocked() if reason is None else ConnectionBlocked(reason=reason))
         self.touch()
         return True
+
+    @property
+    @override
+    def hears_of_cancels(self) -> bool:
+        return bool(self.core.capabilities.get("consumer_cancel_notify"))
 
     def close_for_expired_token(self) -> None:
         """RabbitMQ's code, after which clients connect again by themselves."""

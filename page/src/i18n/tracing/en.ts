@@ -46,6 +46,7 @@ export const reasons: Record<string, string> = {
   dead_letter_cycle: "dead letter in a cycle",
   dead_letter_refused: "dead letter refused by its target",
   dead_letter_abandoned: "dead letter that was given up",
+  dead_letter_evicted: "dead letter evicted from a full disk",
   dead_letter_waiting_limit: "dead letter over the limit of waiting ones",
   dead_letter_unreadable: "unreadable dead letter",
   acked: "acknowledged",
@@ -63,6 +64,7 @@ export const reasons: Record<string, string> = {
   cycle: "in a cycle",
   target_refused: "refused by the target",
   abandoned: "abandoned",
+  evicted: "evicted from a full disk",
   waiting_limit: "over the limit of waiting letters",
   unreadable: "unreadable",
 };

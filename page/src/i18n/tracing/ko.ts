@@ -47,6 +47,7 @@ export const reasons: typeof en.reasons = {
   dead_letter_cycle: "순환하는 데드 레터",
   dead_letter_refused: "대상이 거절한 데드 레터",
   dead_letter_abandoned: "포기된 데드 레터",
+  dead_letter_evicted: "디스크가 가득 차서 버린 데드 레터",
   dead_letter_waiting_limit: "대기 한도를 넘은 데드 레터",
   dead_letter_unreadable: "읽을 수 없는 데드 레터",
   acked: "확인됨",
@@ -64,6 +65,7 @@ export const reasons: typeof en.reasons = {
   cycle: "순환 경로",
   target_refused: "대상이 거절함",
   abandoned: "포기됨",
+  evicted: "디스크가 가득 차서 버림",
   waiting_limit: "대기 한도 초과",
   unreadable: "읽을 수 없음",
 };

@@ -1,7 +1,8 @@
 """The shard has the last word on an eviction."""
 
+from node.broker.queues.commands.eviction import take_eviction_turn
+from node.broker.queues.evictions import TURN_MS
 from node.broker.queues.mqtt import commands as mqtt
-from node.broker.queues.mqtt.evictions import TURN_MS
 from node.broker.queues.mqtt.state import MqttState
 from tests.broker.queues.mqtt.shard import QUEUE, VHOST, WILL, Shard
 
@@ -27,8 +28,15 @@ def test_session_stays_whose_client_is_back_but_has_not_attached_its_queue() -> 
     assert shard.ask(mqtt.evict(1, client.opened.session, QUEUE)) == 0
 
 
+def test_connected_session_is_evicted_if_it_has_stalled() -> None:
+    shard = Shard()
+    client = shard.subscriber()
+    assert shard.ask(mqtt.evict(1, client.opened.session, QUEUE, is_stalled=True)) == 1
+    assert not shard.open().opened.is_present
+
+
 def test_one_node_at_a_time_has_the_turn() -> None:
     shard = Shard()
-    assert [shard.ask(mqtt.take_eviction_turn(1), node) for node in (2, 1, 2)] == [1, 0, 1]
+    assert [shard.ask(take_eviction_turn(1), node) for node in (2, 1, 2)] == [1, 0, 1]
     shard.wait(TURN_MS)
-    assert [shard.ask(mqtt.take_eviction_turn(1), node) for node in (1, 2)] == [1, 0]
+    assert [shard.ask(take_eviction_turn(1), node) for node in (1, 2)] == [1, 0]

@@ -32,6 +32,7 @@ _EVENTS: Final = {
     "dead_letter_cycle": "dropped as a dead letter that went in a cycle",
     "dead_letter_refused": "refused as a dead letter by a full queue",
     "dead_letter_abandoned": "dropped as a dead letter: purged or removed, or its queue lost the exchange for it",
+    "dead_letter_evicted": "dropped as a dead letter: those that waited had filled the disk",
     "dead_letter_waiting_limit": "dropped as a dead letter: too many waited for their target",
     "dead_letter_unreadable": "dropped as a dead letter: no replica could read it",
 }

@@ -1,14 +1,13 @@
-"""What a shard knows of the sessions that were ended to free disk space (node/control/mqtt/eviction.py)."""
+"""What a shard knows of evictions (node/control/eviction/): whose turn it is, and which sessions were ended."""
 
 from dataclasses import dataclass
 from typing import Final
 
 from node.broker.queues.commands.special_ids import SHORT_QUEUE_MESSAGES_MAX
-from node.broker.queues.mqtt.wills import ClientKey
 from node.broker.queues.state.queue import Queue
 
 TURN_MS: Final = 60_000
-"""For so long after one node has ended sessions, no other may. By then the space is free on all replicas."""
+"""For so long after one node has evicted from a shard, no other may. By then the space is free on all replicas."""
 RECENT_MS: Final = 3_600_000
 """Evictions belong together until there was none for so long."""
 NAMED_CLIENTS_MAX: Final = 3
@@ -18,23 +17,23 @@ RECORD_OVERHEAD_BYTES: Final = 64
 
 
 def is_far_behind(queue: Queue) -> bool:
-    """Such a session counts as disconnected, or a client could fill the disk by staying and acknowledging nothing."""
+    """Such a session may end although its client is connected, even if the command does not say that it has stalled."""
     return queue.ready_count + queue.unacked_count > SHORT_QUEUE_MESSAGES_MAX
 
 
 @dataclass(slots=True)
 class Evictions:
     """Attributes:
-    turn_node, turn_ends_ts: who may end sessions. Only one shard is asked for that.
+    turn_node, turn_ends_ts: who may evict. Only one shard is asked for that.
     last_ts: of the latest eviction; 0: there was none.
-    recent_count, recent_clients: the sessions that were ended lately, and the latest few of them.
+    recent_count, recent_clients: the sessions that were ended lately, and the vhosts and ids of the latest few.
     """
 
     turn_node: int = 0
     turn_ends_ts: int = 0
     last_ts: int = 0
     recent_count: int = 0
-    recent_clients: tuple[ClientKey, ...] = ()
+    recent_clients: tuple[tuple[int, str], ...] = ()
 
     def take_turn(self, node: int, now: int) -> bool:
         if node != self.turn_node and now < self.turn_ends_ts:
