@@ -103,7 +103,8 @@ def _compared_alone(core: NodeCore, scale: Scale) -> Iterator[tuple[str, int, in
         for name, state in (("MQTT sessions", mqtt.sessions), ("retained messages", mqtt.retained)):
             yield name, scale.weigh([state]), _counted([state]), SLACK_BYTES
     parts: list[MetadataContext | MetadataPart] = [core.metadata._context, *core.metadata._parts]
-    yield "the metadata", scale.weigh(parts), _counted(parts), SLACK_BYTES
+    listeners = [each.__self__ for each in core.metadata.topology.on_opening]  # they belong to the sessions
+    yield "the metadata", scale.weigh(parts, without=listeners), _counted(parts), SLACK_BYTES
 
 
 def _tables_of(queue: Queue) -> dict[Holder, list[object]]:
