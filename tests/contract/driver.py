@@ -77,6 +77,10 @@ class Driver(ABC):
         """Return all messages so far, without calling them failed. Only for a dialect that `has_transactions`."""
         raise NotImplementedError
 
+    def reject(self) -> None:
+        """Reject all messages so far, without a requeue. Only for a dialect that `has_transactions`."""
+        raise NotImplementedError
+
     def begin(self) -> None:
         """Begin a transaction, which takes the unconfirmed messages. Only for a dialect that `has_transactions`."""
         raise NotImplementedError

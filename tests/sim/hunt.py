@@ -19,6 +19,7 @@ from tests.sim.features import chosen
 from tests.sim.mutants import (
     backups,
     books,
+    careless,
     clocks,
     damage,
     dedup,
@@ -105,6 +106,7 @@ MUTANTS = {
     ],
     **{f"greedy-{greed}": planted for greed, planted in memory.LIMIT_MUTANTS.items()},
     **{_where_of(features): planted for features, planted in defaults.MUTANTS.items()},
+    "careless": careless.MUTANTS,
     "limits": delivery_limits.MUTANTS,
     "unique": unique.MUTANTS,
     "window": dedup.MUTANTS,
@@ -210,6 +212,7 @@ def _replica_failure(seed: int) -> str:
 
 RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
+    "careless": _failure_with("careless clients"),
     "unique": _failure_with("unique jobs"),
     "readers": _failure_with("stream protocol", "local reading"),
     "window": _failure_with("dedup window"),

@@ -12,6 +12,7 @@ from itertools import combinations
 
 from tests.sim import features, pace
 from tests.sim.backups import Backups, Relay
+from tests.sim.careless.part import CarelessClients
 from tests.sim.fanout import WideFanout
 from tests.sim.faults.late_writes import LateWrites
 from tests.sim.faults.long_stop import LongStop
@@ -131,6 +132,7 @@ FEATURES: dict[str, Row] = {
     "MQTT": Row(0.17, "MQTT arrivals"),
     **{name: Row(0.13, evidence) for name, (_, evidence) in QUEUE_FEATURES.items()},
     "delivery limits": Row(0.9, "limited: assignments"),
+    "careless clients": Row(1, "careless: flows that went on"),
     "stranded letters": Row(0, "stranded: expired"),
     "purges": Row(0.15, "purged"),
     "exclusive queues": Row(0.15, "deliveries of exclusive queues"),
@@ -263,6 +265,8 @@ def staged(seed: int, names: Set[str]) -> Run:
     run.parts += _of_operators(run, rng, names)
     if "small memory" in names:
         run.parts.append(SmallMemory(run, random.Random(f"memory of {seed}")))
+    if "careless clients" in names:
+        run.parts.append(CarelessClients(run, random.Random(f"careless clients of {seed}")))
     if "late writes" in names:
         run.parts.append(LateWrites(run))
     if "long stops" in names:
@@ -368,6 +372,7 @@ def run_without_limits(seed: int) -> Report:
     newer = {"delivery limits", "unique jobs", "dedup window", "small memory", "local reading", *REPUBLISHING}
     newer |= {"shared ids", "missing targets", "full targets", "no confirms", "owned queues"}
     newer |= {"other replicas", "long stops", "mistaken clients", "poison messages", "many ids", "late wills"}
+    newer |= {"careless clients"}
     return staged(seed, drawn(seed) - newer).execute()
 
 

@@ -122,7 +122,7 @@ def groups(seed: int, mode: str = "safety") -> Run:
 def limits(seed: int, mode: str = "safety") -> Run:
     """A seed of the swarm with its faults and operators, but without the queues of other features."""
     names = swarm.drawn(seed) - (swarm.NOT_ON_TOUR - {*swarm.OCCASIONS}) - {"stream protocol", *swarm.TOURED}
-    return swarm.staged(seed, names | {"delivery limits"})
+    return swarm.staged(seed, names - {"careless clients"} | {"delivery limits"})
 
 
 def workers(seed: int, mode: str = "safety") -> Run:

@@ -26,6 +26,9 @@ CAPABILITIES = {
 class AmqpDriver(Driver):
     """It opens a channel again that the node has closed."""
 
+    def __init__(self, *, is_exclusive: bool = False) -> None:
+        self._is_exclusive = is_exclusive
+
     def connect(self, login: Login) -> None:
         properties = {"capabilities": CAPABILITIES, "connection_name": login.name}
         self._amqp = AmqpClient(login.user, login.password, login.vhost, properties=properties)
@@ -44,7 +47,7 @@ class AmqpDriver(Driver):
 
     def subscribe(self, topic: str) -> None:
         queue = f"{self._name}-{topic}"
-        self._amqp.declare(CONSUMING, queue, durable=True)
+        self._amqp.declare(CONSUMING, queue, durable=not self._is_exclusive, exclusive=self._is_exclusive)
         self._amqp.bind(CONSUMING, queue, "amq.topic", topic)
         self._amqp.consume(CONSUMING, queue, queue, no_ack=self.acks_automatically)
 
@@ -59,6 +62,10 @@ class AmqpDriver(Driver):
 
     def give_back(self) -> None:
         self._amqp.nack(CONSUMING, self._last_tag, multiple=True)
+        self._last_tag = 0
+
+    def reject(self) -> None:
+        self._amqp.nack(CONSUMING, self._last_tag, multiple=True, requeue=False)
         self._last_tag = 0
 
     def begin(self) -> None:

@@ -63,6 +63,9 @@ class Amqp10Driver(Driver):
     def give_back(self) -> None:
         self._session.settle(0, self._session.expected_id - 1, outcome=p.RELEASED)
 
+    def reject(self) -> None:
+        self._session.settle(0, self._session.expected_id - 1, outcome=p.Rejected())
+
     def begin(self) -> None:
         self._coordinator = self._session.sender(p.Coordinator())
         self._controls.append(p.Declare())

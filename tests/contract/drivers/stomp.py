@@ -44,9 +44,13 @@ class StompDriver(Driver):
     def give_back(self) -> None:
         self._answer("NACK")
 
-    def _answer(self, command: str) -> None:
+    def reject(self) -> None:
+        self._answer("NACK", requeue="false")
+
+    def _answer(self, command: str, **headers: str) -> None:
+        key = "id" if self._version == "1.2" else "message-id"
         for each in self._unacked:
-            self._send(command, {"id" if self._version == "1.2" else "message-id": each, **self._transaction})
+            self._send(command, {key: each, **headers, **self._transaction})
         self._unacked.clear()
 
     def begin(self) -> None:

@@ -107,13 +107,16 @@ class ExitChecks(Part):
         if known == present:
             return
         self._named[sim.id] = present
-        self._queue_names |= {record.uid: record.name for record in core.metadata.topology.queues()}
+        self._queue_names |= {
+            record.uid: record.name if record.vhost == "/" else f"{record.vhost}/{record.name}"
+            for record in core.metadata.topology.queues()
+        }
         if known is None or known[0] != sim.boot:
             group = transient_group_of(sim.id)
             _Watcher(self, group, core.queues[group])
 
     def queue_name(self, uid: int) -> str | None:
-        """None: it is the broker's own, as for its audit trail or for direct replies."""
+        """Outside the default vhost, it is `vhost/name`. None: it is the broker's own, as for direct replies."""
         return self._queue_names.get(uid)
 
     def offered(self, queue: str, name: bytes) -> None:

@@ -82,14 +82,17 @@ class Requests:
         return any(made is request and queue.startswith(prefix) for made, prefix in self._prefixes)
 
     def configure(self, queue: str, arguments: Table) -> None:
-        """By a declaration, a change or a policy. None takes an argument away."""
+        """By a declaration, a change or a policy. None takes an argument away. `vhost/` stands for all its queues."""
         for argument, value in arguments.items():
             if value not in self._arguments[queue, argument]:
                 self._arguments[queue, argument].append(value)
 
     def values(self, queue: str, argument: str) -> list[Any]:
         """All that it was ever given."""
-        return [value for value in self._arguments.get((queue, argument), ()) if value is not None]
+        given = self._arguments.get((queue, argument)) or self._arguments.get(
+            (queue[: queue.find("/") + 1], argument), ()
+        )
+        return [value for value in given if value is not None]
 
     def was_taken_away(self, queue: str, argument: str) -> bool:
         return None in self._arguments.get((queue, argument), ())

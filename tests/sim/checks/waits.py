@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable, Iterable
 from typing import NamedTuple
 
 from cluster.cluster_time import TICK_MS
+from node.control.exclusive_backlogs import DISK_WAIT_MS_MAX
 from node.control.queue_moves import coordinator
 from node.limits import LOGIN_TIMEOUT_MS, REQUEST_TIMEOUT_MS
 from node.net.handover import OFFER_S_MAX
@@ -61,7 +62,11 @@ def _paced_for_copies(context: SessionContext) -> Iterable[Hashable]:
 
 
 WAITS: dict[str, Wait] = {
-    "PENDING_BYTES": Wait("backpressure:charge", alarms=CLUSTER),
+    "PENDING_BYTES": Wait(
+        "backpressure:charge",
+        alarms=CLUSTER,
+        ends=(End(DISK_WAIT_MS_MAX, "test_publishers_wait_for_a_slow_disk_but_not_for_a_stalled_one"),),
+    ),
     "NODE_SHARE": Wait("backpressure:stop_if_over_share", alarms=CLUSTER),
     "ALARM": Wait(
         "backpressure:charge backpressure:_notify_if_blocked persistent:_await_retained_copies"

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from node.session.flow_control.consumer_lag import Lag
 from node.session.flow_control.held_input import HeldInput
 from node.session.flow_control.read_gate import Hold, ReadGate
 from tests.sim.mutants.members import found_as
@@ -35,8 +36,14 @@ def applied_bytes_release_no_socket(patch: Patch) -> None:
     patch.setattr(ReadGate, "release", release)
 
 
+@found_as("wait outlasts its time: consumer lag")
+def only_acks_end_the_wait_for_consumers(patch: Patch) -> None:
+    patch.setattr(Lag, "release", lambda *_: None)
+
+
 MUTANTS: list[tuple[Any, int]] = [
     (a_reason_is_cleared_behind_the_gate, 1),
     (the_lease_forgets_its_sockets, 62),
     (applied_bytes_release_no_socket, 3),
+    (only_acks_end_the_wait_for_consumers, 21),
 ]
