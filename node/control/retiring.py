@@ -96,7 +96,7 @@ class RetirementController(ControlLoop):
     def _awaits_clients(self) -> bool:
         consumers = self._context.consumers.by_id.values()
         throttled_bytes = self._context.input_budget.budget.held_by  # other held input waits for the lease
-        return any(each.unacked and each.writer is not None for each in consumers) or any(
+        return any(each.limits.unacked and each.writer is not None for each in consumers) or any(
             not each.ended and (each.kind is LINK or len(each.held_input) > throttled_bytes(each.conn))
             for each in self._frontend.sessions()
         )

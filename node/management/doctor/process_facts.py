@@ -187,5 +187,7 @@ def _habit_of_consumer(view: NodeView, session: ClientSession, consumer: ClientC
     if not session.consumer_row(consumer)["ack_required"]:
         return "" if is_temporary(record) else "lacks_acks"
     shared = consumer.writer.limit
-    is_bounded = consumer.prefetch or (shared is not None and shared.prefetch) or record.settings.unacked_max
+    is_bounded = (
+        consumer.limits.prefetch or (shared is not None and shared.prefetch) or record.settings.unacked_max
+    )
     return "" if is_bounded else "lacks_prefetch"

@@ -38,11 +38,12 @@ from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.clients.client import ClientSession
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.client_credit import ClientCredit
-from node.session.delivery.consumer import ENDED, NO_CREDIT, ClientConsumer, window_of
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.filtered_reader import FilteredReader
 from node.session.delivery.getter import Getter
 from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer
 from node.session.delivery.local_reader import LocalReader, can_read_locally
+from node.session.delivery.send_limits import ENDED, NO_CREDIT, window_of
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.start_check import StartCheck
 from node.session.delivery.stream_reader import StreamReader
@@ -137,6 +138,7 @@ def _start_consumer(
         uid=uid,
     )
     consumer.may_be_scheduled = is_scheduled
+    consumer.timeout_ms = 0 if no_ack else timeout_ms or consumer.settings.consumer_timeout_ms
     session.context.windows.begin(consumer)
     if isinstance(consumer, LinkConsumer):
         value = yield from _attach_link(channel, consumer, options.link, priority)
@@ -293,9 +295,9 @@ def _attach_after_predecessor(
         command,
         session=channel.id,
         consumer=consumer.id,
-        prefetch=consumer.capped_window,
+        prefetch=consumer.limits.capped_window,
         no_ack=consumer.no_ack,
-        is_closed=consumer.state is NO_CREDIT
+        is_closed=consumer.limits.state is NO_CREDIT
         or (consumer.may_be_scheduled and isinstance(channel.limit, ClientCredit)),
     )
     successions = channel.session.context.successions
@@ -335,14 +337,16 @@ def _attach_link(
     ids = (channel.request(group), channel.id, consumer.id, consumer.uid)
     last_link, last = channel.last_link_consumer or (0, consumer)
     continued = (
-        last.continuation() if (last_link, last.uid) == (link, consumer.uid) and last.state is ENDED else None
+        last.continuation()
+        if (last_link, last.uid) == (link, consumer.uid) and last.limits.state is ENDED
+        else None
     )
     sequence, first_id = continued or (int.from_bytes(node.random_bytes(8), "big"), 1)
     node.submit(
         group,
         attach_link(
             *ids,
-            prefetch=consumer.capped_window,
+            prefetch=consumer.limits.capped_window,
             priority=priority,
             link=link,
             sequence=sequence,

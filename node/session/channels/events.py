@@ -27,7 +27,7 @@ def consumer_created(
     headers = _consumer_headers(session, channel_id, consumer, holder) | {
         "exclusive": holder.options.exclusive,
         "ack_required": not holder.options.no_ack,
-        "prefetch_count": consumer.prefetch,
+        "prefetch_count": consumer.limits.prefetch,
         "arguments": erlang_table_terms(holder.options.arguments),
     }
     publish(session, "consumer.created", headers)

@@ -36,15 +36,16 @@ def ack(channel: Settler, deliveries: Deliveries) -> None:
         for traffic in holder.traffic:
             traffic.ack += count
         consumer = consumers.by_id.get(consumer_id)
-        if consumer is None:
-            consumers.ack_batcher.add(holder.group, consumer_id, first_id, last_id)
+        consumers.ack_batcher.add(holder.group, consumer_id, first_id, last_id)
+        if holder.progress.batches:
             holder.progress.settled(first_id, last_id)
-            if holder.getter is not None:
-                holder.getter.unacked -= count
-                if holder.getter.is_urgent:
-                    urgent[holder.group] = None
-        elif consumer.batch_ack(first_id, last_id):
-            urgent[consumer.group] = None
+        if consumer is not None:
+            if consumer.limits.settle(count, consumer.read_ahead.count) or consumer.is_ordered:
+                urgent[holder.group] = None
+        elif holder.getter is not None:
+            holder.getter.unacked -= count
+            if holder.getter.is_urgent:
+                urgent[holder.group] = None
         if limit is not None:
             limit.settled(consumer_id, count)
         elif consumer is not None and consumer.read_ahead.count:

@@ -14,9 +14,10 @@ from node.broker.queues.streams.commands import Seek, answer_activation
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.message.chunk import Chunk
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer, DeliveryWriter
+from node.session.delivery.consumer import ClientConsumer, DeliveryWriter
 from node.session.delivery.filtered_reader import FilteredReader, RecordFilter
 from node.session.delivery.read_ahead import ReadAheadBuffer
+from node.session.delivery.send_limits import UNLIMITED
 from node.session.delivery.stream_reader import StreamReader
 from node.session.monitoring.latencies import pack_times
 
@@ -101,7 +102,7 @@ class ChunkReader(FilteredReader):
         window = min(
             max(self._credit, WINDOW_CHUNKS_MIN) * (end_id - slices[0].first_id) // len(slices), WINDOW_MAX
         )
-        if window > self.window and self.writer is not None:
+        if window > self.limits.window and self.writer is not None:
             self.resize(min(2 * window, WINDOW_MAX))
         super().deliver(slices, is_late=is_late)
 

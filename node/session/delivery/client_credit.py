@@ -16,8 +16,9 @@ from node.broker.queues import commands
 from node.broker.queues.commands.internal import query_pending_supply
 from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MESSAGE_MS
+from node.session.delivery.send_limits import NO_CREDIT
 from node.session.flow_control.windows import CAPPED_WINDOW_MAX
 from node.session.pending_requests import Script, Task
 
@@ -139,7 +140,7 @@ class ClientCredit:
         if self._link.sendable:
             self.credited_ms = self._session.node.clock.now_ms
         self._widen_window(consumer)
-        if consumer.read_ahead.count or consumer.slow_start is not None:
+        if consumer.read_ahead.count or consumer.limits.slow_start is not None:
             consumer.flush()
             if consumer.writer is None:
                 return
@@ -150,7 +151,7 @@ class ClientCredit:
     def sent(self, _consumer: int, count: int, /) -> None:
         if (consumer := self._live_consumer()) is None:
             return
-        self._peak_window = max(self._peak_window, consumer.unacked)
+        self._peak_window = max(self._peak_window, consumer.limits.unacked)
         if self.is_exact:
             self.before_settling(0 if self.presettled is None else count)
         if self.presettled is not None:
@@ -163,7 +164,7 @@ class ClientCredit:
         if (consumer := self._live_consumer()) is None:
             return
         if self._link.credit:
-            consumer.narrow_window(consumer.unacked - count + self._link.credit)
+            consumer.narrow_window(consumer.limits.unacked - count + self._link.credit)
         else:
             consumer.close_window()
 
@@ -191,7 +192,11 @@ class ClientCredit:
         peak, self._peak_window = self._peak_window, 0
         if not peak:
             consumer.close_window()
-        elif 2 * peak < consumer.window and consumer.state is not NO_CREDIT and consumer.read_ahead.count:
+        elif (
+            2 * peak < consumer.limits.window
+            and consumer.limits.state is not NO_CREDIT
+            and consumer.read_ahead.count
+        ):
             consumer.resize(peak)
         self._advance(consumer)
 
@@ -203,13 +208,15 @@ class ClientCredit:
         if not self._link.sendable:
             return
         credit = min(self._link.credit, ASSIGNED_MAX)
-        window = consumer.unacked + credit
+        window = consumer.limits.unacked + credit
         self._peak_window = max(self._peak_window, window)
-        if consumer.state is not NO_CREDIT and consumer.window >= consumer.unacked + min(
+        if consumer.limits.state is not NO_CREDIT and consumer.limits.window >= consumer.limits.unacked + min(
             credit, ASSIGNED_MAX // 2
         ):
             return
-        if consumer.depth:  # it hoards no more by that, and its next peak need not end its read-ahead again
+        if (
+            consumer.limits.depth
+        ):  # it hoards no more by that, and its next peak need not end its read-ahead again
             window += window // 4
         if window > CAPPED_WINDOW_MAX and self._session.context.memory.has_any_alarm:
             window = CAPPED_WINDOW_MAX  # as for a consumer without a prefetch
@@ -219,13 +226,15 @@ class ClientCredit:
     def _advance(self, consumer: ClientConsumer) -> None:
         """Go on with a drain, and keep polling while the consumer may get messages that it cannot send."""
         link = self._link
-        awaits_socket = consumer.read_ahead.count or (consumer.slow_start and not self._session.writable)
+        awaits_socket = consumer.read_ahead.count or (
+            consumer.limits.slow_start and not self._session.writable
+        )
         if link.is_draining and not link.credit:
             self._end_drain(consumer)
         elif link.is_draining and link.sendable and not (self._awaits_drain_reply or awaits_socket):
             self._session.requests.run(self._drain_round, consumer, session=self._session)
         self._had_credit = link.credit > 0
-        if consumer.state is not NO_CREDIT and (link.is_draining or not link.sendable):
+        if consumer.limits.state is not NO_CREDIT and (link.is_draining or not link.sendable):
             self._poll()
 
     def _poll(self) -> None:
@@ -241,14 +250,19 @@ class ClientCredit:
         self._awaits_drain_reply = False
         if consumer.writer is None:
             return
-        is_current = (group, flows) == (consumer.group, self._flow_frame_count) and not consumer.is_rewinding
+        is_current = (group, flows) == (
+            consumer.group,
+            self._flow_frame_count,
+        ) and not consumer.limits.pending_rewinds
         # In an ordered queue, the acks of presettled messages release further keys.
         may_go_on = consumer.assigned_count > before and (
             pending is not PendingSupply.NOTHING or consumer.is_ordered
         )
         if may_go_on or consumer.read_ahead.count or not (self._link.is_draining and is_current):
             self._advance(consumer)
-        elif pending is PendingSupply.COMING or (pending is PendingSupply.HELD and consumer.slow_start):
+        elif pending is PendingSupply.COMING or (
+            pending is PendingSupply.HELD and consumer.limits.slow_start
+        ):
             self._poll()
         elif pending is PendingSupply.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1

@@ -10,32 +10,29 @@ So do messages within the window that the client has not taken after `UNSENT_MS_
 If a consumer does not use acks, messages are settled when they are sent. Nobody waits for that, so it is batched.
 
 A consumer sees its client only as a `DeliveryWriter`, and outlives its connection until the client's last requests are
-done. Its states: `TRANSITIONS`.
+done. What it may be assigned and sent is decided in send_limits.py.
 """
 
-from enum import Enum, auto
 from itertools import chain
-from typing import ClassVar, Final, Literal, Protocol
+from typing import ClassVar, Final, Protocol
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
-from node.broker.queues.commands.consuming import UNPORTIONED_MAX
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
+from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import AckProgress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
+from node.session.delivery.send_limits import ACTIVE, ENDED, NO_CREDIT, UNLIMITED, SendLimits, window_of
 from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join_records
-from node.session.delivery.slow_start import SlowStart
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
 from node.session.tracing.deliveries import DeliveryTracer
 
-UNLIMITED = 1 << 62
-"""The credit of a client without any limit."""
 FETCH_COUNT_MIN = 64
 """A consumer that lacks a message of a relayed shard fetches at least so many, if it has been assigned them."""
 RESUMED_PER_TURN_MAX = 512
@@ -49,34 +46,6 @@ QUICK_CREDIT_MS = 25
 """A client that has given credit so lately gets as long to take a waiting message. A recall would not be faster."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
-
-
-class State(Enum):
-    """The state of a `ClientConsumer`.
-
-    A rewind may be in flight in any state. Until the group has applied it, new assignments are ignored.
-    """
-
-    ACTIVE = auto()
-    NO_CREDIT = auto()  # its window in the group is closed: it lacks `SharedCredit`, or is a `LocalReader`
-    ENDED = auto()  # it gets nothing more, but the group still knows which messages its client holds
-
-
-Event = Literal["run_out", "resize", "end"]
-"""The methods of `ClientConsumer` that change its state."""
-
-ACTIVE, NO_CREDIT, ENDED = State
-TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
-    ACTIVE: {"run_out": NO_CREDIT, "end": ENDED},
-    NO_CREDIT: {"resize": ACTIVE, "end": ENDED},
-    ENDED: {},
-}
-"""An event that a state does not list leaves it as it is."""
-
-
-def window_of(prefetch: int, limit: int) -> int:
-    """How many messages a client may hold of one consumer, by its prefetch and the shared `limit`. 0 means no limit."""
-    return min(prefetch, limit) if prefetch and limit else prefetch or limit
 
 
 class SharedCredit(Protocol):
@@ -142,56 +111,6 @@ class DeliveryWriter(Protocol):
 
     def cancelled(self, consumer: ClientConsumer) -> None:
         """Notify the client that the queue of a consumer is gone."""
-
-
-BULK_ACKS_MIN = 4
-"""The acks of so many holders share a command."""
-
-
-class AckBatcher:
-    """The unsubmitted acks of a node, as ranges of delivery ids, by group and holder.
-
-    An ack has no reply, so nobody waits for it. The acks for a group leave together: when a consumer would otherwise
-    run out of messages, before a client's request to the group, or with the next tick. Those of a tick leave as a
-    background batch, which shares a round with the next batch of the group.
-    """
-
-    __slots__ = ("_notes", "by_group")
-
-    def __init__(self, notes: DeliveryTracer) -> None:
-        self._notes = notes
-        self.by_group: dict[int, dict[int, list[commands.Range]]] = {}
-
-    def add(self, group: int, holder: int, first_id: int, last_id: int) -> None:
-        """Add settled deliveries. `holder` is the id of the consumer or getter that holds them."""
-        if holder in self._notes.by_holder:
-            self._notes.acked(holder, first_id, last_id)
-        holders = self.by_group.get(group)
-        if holders is None:
-            holders = self.by_group[group] = {}
-        ranges = holders.get(holder)
-        if ranges is None:
-            holders[holder] = [(first_id, last_id)]
-        elif ranges[-1][1] + 1 == first_id:
-            ranges[-1] = (ranges[-1][0], last_id)
-        else:
-            ranges.append((first_id, last_id))
-
-    def take(self, group: int) -> commands.Parts:
-        """Remove the acks for a group, and return them as commands. There may be none."""
-        parts: list[bytes] = []
-        if group in self.by_group:
-            holders = self.by_group.pop(group)
-            is_bulk = len(holders) >= BULK_ACKS_MIN
-            acks: list[int] = []
-            for holder, ranges in holders.items():
-                if is_bulk and len(ranges) == 1 and ranges[0][1] - ranges[0][0] < UNPORTIONED_MAX:
-                    acks += (holder, *ranges[0])
-                else:
-                    parts += commands.settle(holder, ranges)
-            if acks:
-                parts += commands.settle_many(acks)
-        return tuple(parts)
 
 
 class Consumers:
@@ -319,56 +238,45 @@ class Consumers:
 
 
 class ClientConsumer:
-    """One consumer: its credit, its read-ahead buffer and its state.
+    """One consumer: it writes its unsent messages, and submits the changes of its `limits` to its group.
 
     Args:
         consumer_id: the id by which the group knows this consumer.
         tag: the tag by which the client knows this consumer.
         head: bytes that the writer puts before each delivery.
         no_ack: True: messages are settled when they are written to the client.
-        window: how many messages the client may hold, as last submitted to the group; 0: any number.
-        prefetch: how many messages the client may hold; 0: any number.
+        window, prefetch: see `SendLimits`.
         uid: of its queue.
 
     Attributes:
-        unacked: number of messages that were sent to the client and that it has not settled.
+        limits: during their slow start, flush it when it gets credit, even if it has no messages.
         read_ahead: messages that are assigned to the consumer and not sent yet.
         has_unsent: as last submitted to the group; see `report_unsent`.
         is_ordered: see `Deliver`.
         may_be_scheduled: its queue has had limits or keys, or may have got them. Only then are `settings` looked up.
-        cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
-        slow_start: it has fallen behind, and that bounds its window too. Flush it even if it has no messages.
+        timeout_ms: the consumer timeout with which it has attached; 0: none.
         needs_each_slice: what it sends depends on the place of a message, so `flush` never joins its slices.
     """
 
     __slots__ = (
         "_ack_rate",
-        "_batched_acks",
         "_consumers",
         "_joined_runs",
-        "_low_water",
         "_oversized_delivery_id",
-        "_pending_rewinds",
         "_runs",
-        "_settled_count",
-        "cap",
-        "depth",
         "group",
         "has_unsent",
         "head",
         "id",
         "is_ordered",
+        "limits",
         "may_be_scheduled",
         "no_ack",
-        "prefetch",
         "progress",
         "read_ahead",
-        "slow_start",
-        "state",
         "tag",
+        "timeout_ms",
         "uid",
-        "unacked",
-        "window",
         "writer",
     )  # fmt: skip
 
@@ -395,47 +303,34 @@ class ClientConsumer:
         self.id = consumer_id
         self.group = group
         self.uid = uid
-        self.state = ACTIVE
         self.writer: DeliveryWriter | None = writer
         self.tag = tag
         self.head = head
         self.no_ack = no_ack
-        self.window = window
-        self.prefetch = prefetch
-        self.cap = UNLIMITED
-        self.slow_start: SlowStart | None = None
+        self.limits = SendLimits(prefetch=prefetch, window=window, no_ack=no_ack)
+        self.timeout_ms = 0
         self._oversized_delivery_id = 0  # of a delivery that is too large for any portion
         self._runs = 0  # it held no more at the last `take_run_growth`
         self._joined_runs = 0  # its read-ahead has at most so many more runs than slices
-        self.unacked = 0
         self.is_ordered = self.may_be_scheduled = self.has_unsent = False
         self.read_ahead = ReadAheadBuffer()
         self.progress = AckProgress(consumers.stopwatch)
-        self.depth = 0  # of the read-ahead, as last submitted to the group
-        self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
-        self._batched_acks = 0  # number of acks that may still be batched
-        self._pending_rewinds = 0  # number of `commands.rewind` that the group has not applied yet
-        self._settled_count = 0
         if self.reads_ahead:
             self._ack_rate = AckRate(consumers.node.now_ms())
 
     @property
-    def is_rewinding(self) -> bool:
-        return self._pending_rewinds > 0
-
-    @property
     def lacks_credit(self) -> bool:
         """Whether messages may be waiting for its client's credit."""
-        return self.state is NO_CREDIT or self.read_ahead.count > 0
+        return self.limits.state is NO_CREDIT or self.read_ahead.count > 0
 
     @property
     def assigned_count(self) -> int:
         """How many messages it has got from its group and not rewound."""
-        return self._settled_count + self.unacked + self.read_ahead.count
+        return self.limits.settled + self.limits.unacked + self.read_ahead.count
 
     @property
     def sent_count(self) -> int:
-        return self._settled_count + self.unacked
+        return self.limits.settled + self.limits.unacked
 
     @property
     def settings(self) -> Settings:
@@ -459,16 +354,11 @@ class ClientConsumer:
         """Whether an earlier connection may have begun to send its next message. Then that cannot go back."""
         return False
 
-    @property
-    def capped_window(self) -> int:
-        """Its window in the group; 0: any number."""
-        return self.window if self.cap == UNLIMITED else window_of(self.window, self.cap)
-
     def take_run_growth(self) -> int:
         """By how many runs what it holds has grown since the last call, at most. It is negative if that has shrunk."""
         before, buffer = self._runs, self.read_ahead
         self._joined_runs = min(self._joined_runs, buffer.count)
-        runs_max = self.unacked + buffer.slice_count + self._joined_runs
+        runs_max = self.limits.unacked + buffer.slice_count + self._joined_runs
         self._runs, buffer.added = min(before + buffer.added, runs_max), 0
         return self._runs - before
 
@@ -485,38 +375,40 @@ class ClientConsumer:
         Args:
             is_late: the messages had to wait for the client's acks to reach the group.
         """
-        if self._pending_rewinds:
+        buffer, limits, consumers = self.read_ahead, self.limits, self._consumers
+        if limits.pending_rewinds:
             return  # the group is about to take these messages back, too
-        buffer = self.read_ahead
         buffer.add(slices)
         self.flush()
-        self._low_water = buffer.count // 2
-        if self.may_be_scheduled and buffer.count:
-            self._consumers.blocked.setdefault(self)
-        if buffer.count and not (self.no_ack and self.reads_stream):
-            self._consumers.waiting[self] = None
+        limits.low_water = buffer.count // 2
+        if buffer.count:
+            if self.may_be_scheduled:
+                consumers.blocked.setdefault(self)
+            never_returns = self.no_ack and self.reads_stream
+            if not never_returns:
+                consumers.waiting[self] = None
         if self.no_ack:
             return
-        node = self._consumers.node
-        if is_late and self.window:  # without a prefetch, nothing is read ahead: all is sent at once
+        node = consumers.node
+        if is_late and limits.window:  # without a prefetch, nothing is read ahead: all is sent at once
             self._set_depth(
-                self._ack_rate.target_depth(self._settled_count, node.clock.now_ms, node.round_ms(self.group))
+                self._ack_rate.target_depth(limits.settled, node.clock.now_ms, node.round_ms(self.group))
             )
         else:  # the client may have been idle, so this time says nothing about its rate
-            self._ack_rate.start = (self._settled_count, node.clock.now_ms)
+            self._ack_rate.start = (limits.settled, node.clock.now_ms)
 
     def takes_shared(self) -> bool:
         """Whether `send_shared` may do for new messages what `deliver` does."""
         writer = self.writer
         return not (
-            self.needs_each_slice or self._pending_rewinds or writer is None or writer.limit is not None
+            self.needs_each_slice or self.limits.pending_rewinds or writer is None or writer.limit is not None
         )
 
     def send_shared(self, records: SharedRecords, now_ms: int) -> bool:
         """Write all the shared messages of its buffer. False: nothing has happened, so call `catch_up`."""
-        writer, consumers, buffer = self.writer, self._consumers, self.read_ahead
-        shared, count, held = buffer.shared, records.count, self.unacked
-        if writer is None or (0 < self.prefetch < held + count and not self.no_ack):
+        writer, consumers, buffer, limits = self.writer, self._consumers, self.read_ahead, self.limits
+        shared, count, held = buffer.shared, records.count, limits.unacked
+        if writer is None or held + count > limits.unacked_max:
             return False
         has_room = consumers.output_budget.may_send(writer.session, at_once=True)
         if not has_room or shared is None or self.id in consumers.notes.by_holder:
@@ -525,21 +417,21 @@ class ClientConsumer:
         if not self.needs_each_slice and writer.limit is not None:
             return False
         piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, None))
-        buffer.shared, buffer.count, self._low_water = None, 0, 0
+        buffer.shared, buffer.count, limits.low_water = None, 0, 0
         if not writer.write_shared(self, piece, records):
             buffer.shared, buffer.count = shared, count
             return False
-        self.unacked += count
+        limits.unacked += count
         if self.no_ack:
             self.ack(*piece.ids)
-        elif self.window and self.reads_ahead:
-            self._ack_rate.start = (self._settled_count, consumers.node.clock.now_ms)
-        self.progress.sent(self.uid, piece, self.unacked - held, 0, now_ms, records.waits)
+        elif limits.window and self.reads_ahead:
+            self._ack_rate.start = (limits.settled, consumers.node.clock.now_ms)
+        self.progress.sent(self.uid, piece, limits.unacked - held, 0, now_ms, records.waits)
         return True
 
     def catch_up(self) -> None:
         """Take shared messages as any others, without waiting for its turn."""
-        if self.read_ahead.shared is not None and self.state is not ENDED:
+        if self.read_ahead.shared is not None and self.limits.state is not ENDED:
             self.deliver(self.read_ahead.take_shared(), is_late=False)
 
     def flush(self, count_max: int = UNLIMITED) -> bool:  # noqa: C901 - the hot path
@@ -549,28 +441,30 @@ class ClientConsumer:
         """
         if (writer := self.writer) is None:
             return False
-        session = writer.session
-        buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED
+        session, shared, consumers = writer.session, writer.limit, self._consumers
+        buffer, limits, portion = self.read_ahead, self.limits, UNLIMITED
         if buffer.shared is not None:
-            if self not in self._consumers.due_at_tick:
-                self._consumers.due[self] = None
+            if self not in consumers.due_at_tick:
+                consumers.due[self] = None
             return False
-        if not self._consumers.output_budget.may_send(session) and not (portion := self._overdraft(session)):
+        if not consumers.output_budget.may_send(session) and not (portion := self._overdraft(session)):
             session.stalled[self.id] = self
-            if self.slow_start is not None and not session.unread_bytes:  # it may get an overdraft
-                self._widen(self.slow_start, session, has_credit=limit is None or limit.credit > 0)
+            may_get_overdraft = not session.unread_bytes
+            if limits.slow_start is not None:
+                self._widen(session, could_send=may_get_overdraft and (shared is None or shared.credit > 0))
             return False
-        credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
-        # Without acks, messages do not count for the shared limit. But as in RabbitMQ, they wait if it is reached.
-        if limit is not None and not (self.no_ack and limit.credit > 0):
-            credit = min(credit, limit.credit, count_max)
-        elif self.reads_stream:
-            credit = min(credit, count_max)
-        consumers, has_sent, now_ms, may_join = self._consumers, False, 0, portion == UNLIMITED
+        credit = (
+            limits.unacked_max - limits.unacked if shared is None else limits.credit(shared.credit, count_max)
+        )
+        if self.reads_stream and count_max < credit:
+            credit = count_max
+        has_sent, now_ms, may_join = False, 0, portion == UNLIMITED
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
-            piece, held = buffer.take(credit if credit < portion else portion), self.unacked
-            if not self.reads_chunks:
-                may_join &= (self.may_be_scheduled or piece.redelivery is not None) and piece.count < credit
+            piece, held = buffer.take(credit if credit < portion else portion), limits.unacked
+            if may_join and not self.reads_chunks:
+                comes_in_small_slices = self.may_be_scheduled or piece.redelivery is not None
+                has_credit_for_more = piece.count < credit
+                may_join = comes_in_small_slices and has_credit_for_more
             try:
                 if may_join and buffer.count and (joined := self._write_joined(writer, piece, credit)):
                     (piece, waits), due_ms = joined, 0
@@ -595,21 +489,21 @@ class ClientConsumer:
                 return False
             count, has_sent = piece.count, True
             credit -= count
-            self.unacked += count
+            limits.unacked += count
             if self.id in consumers.notes.by_holder:
                 consumers.notes.sent(session, self.id, self.tag, piece)
             if self.no_ack:
                 self.ack(*piece.ids)
-            elif limit is not None:
-                limit.sent(self.id, count)
+            elif shared is not None:
+                shared.sent(self.id, count)
             now_ms = now_ms or consumers.stopwatch.now_ms()
-            self.progress.sent(self.uid, piece, self.unacked - held, due_ms, now_ms, waits)
+            self.progress.sent(self.uid, piece, limits.unacked - held, due_ms, now_ms, waits)
         if credit > 0 and buffer.count:
             self._stall(session)
-        elif session.stalled or limit is not None:
-            self._rest(session, limit)
-        if self.slow_start is not None:
-            self._widen(self.slow_start, session, has_credit=credit > 0)
+        elif session.stalled or shared is not None:
+            self._rest(session, shared)
+        if limits.slow_start is not None:
+            self._widen(session, could_send=credit > 0)
         return has_sent
 
     def _write_joined(self, writer: DeliveryWriter, first: Slice, credit: int) -> tuple[Slice, int] | None:
@@ -637,7 +531,7 @@ class ClientConsumer:
         buffer, consumers = self.read_ahead, self._consumers
         if not buffer.count or session.unread_bytes or buffer.next_id == self._oversized_delivery_id:
             return 0
-        piece, holds_nothing = next(buffer.peek(1)), not (self.unacked or self.no_ack)
+        piece, holds_nothing = next(buffer.peek(1)), not (self.limits.unacked or self.no_ack)
         try:
             if next(consumers.locator.sizes(self.group, piece)) > UNREAD_BYTES_MAX:
                 self._oversized_delivery_id = piece.first_id  # its entry need not be read at each attempt
@@ -678,41 +572,15 @@ class ClientConsumer:
 
     def ack(self, first_id: int, last_id: int) -> None:
         """Settle deliveries, and submit the batched acks if they are urgent."""
-        if self.batch_ack(first_id, last_id):
-            self._consumers.submit_settlements(self.group, is_deferred=False)
-
-    def batch_ack(self, first_id: int, last_id: int) -> bool:
-        """Settle deliveries. True: the caller must submit the acks at once, or the client would run dry.
-
-        There is time as long as half of the read-ahead is still here. There is also time as long as the group could
-        assign as many messages again without these acks.
-        """
-        count = last_id - first_id + 1
         self._consumers.ack_batcher.add(self.group, self.id, first_id, last_id)
         if self.progress.batches:
             self.progress.settled(first_id, last_id)
-        self.unacked -= count
-        self._settled_count += count
-        if self.is_ordered:
-            return True
-        self._batched_acks += count
-        left = self.read_ahead.count - count
-        window = self.window if 0 < self.window < self.cap else self.cap
-        if self.slow_start is not None and self.slow_start.window < window:
-            window = self.slow_start.window or UNLIMITED  # acks do not reopen a closed window
-        if left > self._low_water or window == UNLIMITED:
-            return False
-        held = self.read_ahead.count + self.unacked + self._batched_acks  # as the group counts them
-        # A client that has run dry has a right to the read-ahead of others, so its window alone counts.
-        if held * 2 >= window + (self.depth if left >= 0 else 0) or self.state is NO_CREDIT:
-            self._batched_acks, self._low_water = 0, max(left, 0) // 2
-            return True
-        return False
+        if self.limits.settle(last_id - first_id + 1, self.read_ahead.count) or self.is_ordered:
+            self._consumers.submit_settlements(self.group, is_deferred=False)
 
     def submit_blocking_acks(self) -> None:
         """The client has run dry without an ack. Submit the batched ones if they take much of its window."""
-        if self._batched_acks and (self.unacked + self._batched_acks) * 2 >= self.window:
-            self._batched_acks = 0
+        if self.limits.take_blocking_acks():
             self._consumers.submit_settlements(self.group, is_deferred=False)
 
     def settled(self, count: int, *, is_returned: bool) -> None:
@@ -720,21 +588,21 @@ class ClientConsumer:
 
         The caller also tells `progress`, which needs their ids. `is_returned`: they must be delivered again.
         """
-        self.unacked -= count
-        self._settled_count += count
+        limits = self.limits
+        limits.release(count)
         if not is_returned:
             return
         # They come back as new runs, which share less with their neighbours. So they are charged again.
         self._runs = max(self._runs - count, 0)
-        if (self.depth or not self.unacked) and self.read_ahead.count <= REWOUND_MESSAGES_MAX:
-            if self.may_be_scheduled and not self.depth and self.has_rate_limit:
-                return
-            # The next message must be the returned one, and not one that was read ahead.
-            self._submit(self._rewind(0))
+        may_be_overtaken = limits.depth or not limits.unacked
+        if may_be_overtaken and self.read_ahead.count <= REWOUND_MESSAGES_MAX:
+            would_lose_turn = self.may_be_scheduled and not limits.depth and self.has_rate_limit
+            if not would_lose_turn:
+                self._submit(self._rewind(0))
 
     def rewound(self) -> None:
         """Count a rewind that the group has applied. After the last one, assigned messages count again."""
-        self._pending_rewinds -= 1
+        self.limits.pending_rewinds -= 1
         self.report_unsent()
 
     def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
@@ -744,15 +612,13 @@ class ClientConsumer:
             needs_reply: the group waits for the rewind, so submit it even if there is nothing to return.
             is_all: return all unsent messages, also those for which the client has credit.
         """
-        credit = max((self.window or UNLIMITED) - self.unacked, 0)
-        kept = 0 if is_all or self.state is NO_CREDIT else credit
+        kept = 0 if is_all else self.limits.window_room
         if self.read_ahead.count > kept or needs_reply:
             self._submit(self._rewind(kept))
 
     def _rewind(self, kept: int) -> commands.Parts:
         """Make the command that returns all but `kept` unsent messages, and all that are in flight to this node."""
-        self.depth = self._low_water = 0
-        self._pending_rewinds += 1
+        self.limits.begin_rewind()
         self._consumers.unreported.pop(self, None)
         return commands.rewind(self.id, self.read_ahead.keep(kept))
 
@@ -760,7 +626,7 @@ class ClientConsumer:
         """Make the commands that change the window and return all but `kept` unsent messages."""
         # When the window changes, the group resets the read-ahead. So return these messages first.
         # Otherwise the group would answer a waiting basic.get with get-empty.
-        before = self._rewind(kept) if self.depth else ()
+        before = self._rewind(kept) if self.limits.depth else ()
         return before + change + self._rewind(kept)
 
     def _submit(self, command: commands.Parts) -> None:
@@ -777,58 +643,53 @@ class ClientConsumer:
         buffer, waiting = self.read_ahead, self._consumers.waiting
         if not buffer.count:
             waiting.pop(self, None)
-            if self.slow_start is not None:
+            if self.limits.slow_start is not None:
                 self.flush()
-        elif buffer.is_stale(now_ms) and not self.has_inherited_unsent:
-            self.return_read_ahead()
-            if self.reads_stream or self.writer is None:
-                waiting.pop(self, None)
-            elif buffer.is_overdue(now_ms):
-                self._fall_behind(self.writer.limit)
-
-    def _fall_behind(self, limit: SharedCredit | None) -> None:
-        """Return all unsent messages to their queue, and begin a slow start."""
-        awaits_entry = self.id in self._consumers.awaiting and not self.read_ahead.has_moved
-        lacks_credit = limit is not None and limit.credit <= 0
-        keeps_turn = lacks_credit and self.may_be_scheduled and self.settings.key_delivery_rate
-        if awaits_entry or keeps_turn:
             return
-        slow_start = self.slow_start = self.slow_start or SlowStart()
-        slow_start.close()
-        if limit is not None and limit.is_exhausted and self.state is ACTIVE:
-            self._advance(slow_start)  # so that it gets a message when it is its turn for the credit
-            limit.suspend_window(self)
+        is_stale = buffer.is_stale(now_ms)
+        # The timeout counts from the assignment, and would blame a message that the client has never seen.
+        is_near_timeout = self.timeout_ms > 0 and 2 * buffer.waited_ms(now_ms) >= self.timeout_ms
+        if not (is_stale or is_near_timeout) or self.has_inherited_unsent:
+            return
+        self.return_read_ahead()
+        if self.reads_stream or self.writer is None or not buffer.count:
+            waiting.pop(self, None)
+        elif is_near_timeout or (buffer.is_overdue(now_ms) and not self._must_keep_unsent(self.writer.limit)):
+            self._fall_behind(self.writer.limit)
+
+    def _must_keep_unsent(self, shared: SharedCredit | None) -> bool:
+        """Whether its next message might never be sent if it went back whenever it is overdue."""
+        awaits_entry = self.id in self._consumers.awaiting and not self.read_ahead.has_moved
+        lacks_credit = shared is not None and shared.credit <= 0
+        has_turn_of_key = self.may_be_scheduled and bool(self.settings.key_delivery_rate)
+        return awaits_entry or (lacks_credit and has_turn_of_key)
+
+    def _fall_behind(self, shared: SharedCredit | None) -> None:
+        """Return all unsent messages to their queue, and begin a slow start."""
+        limits, node = self.limits, self._consumers.node
+        limits.fall_behind()
+        if shared is not None and shared.is_exhausted and limits.state is ACTIVE:
+            # It must get a message when it is its turn for the credit.
+            limits.widen(now_ms=node.now_ms(), round_ms=node.round_ms(self.group))
+            shared.suspend_window(self)
         else:
-            self._submit(self._with_rewind(commands.resize_window(self.id, 0), 0))
+            self._submit(self._closed_and_rewound())
             self.flush()
 
-    def _widen(self, slow_start: SlowStart, session: ClientConnection, *, has_credit: bool) -> None:
-        """Go on with a slow start if the client could take more messages than it has, or end it."""
-        if not session.writable and self.writer is not None:
-            session.stalled[self.id] = self
-        if self.read_ahead.count or not (has_credit and session.writable and self.state is ACTIVE):
-            slow_start.note_busy()
+    def _widen(self, session: ClientConnection, *, could_send: bool) -> None:
+        """Go on with its slow start if the client could take more messages than it has."""
+        limits, node = self.limits, self._consumers.node
+        if limits.slow_start is None or self.writer is None:
             return
-        before, node = self.open_window, self._consumers.node
-        self._advance(slow_start)
-        if self._pending_rewinds:
-            slow_start.note_busy()
-        is_wide_open = 0 < self.window <= slow_start.window
-        if is_wide_open or slow_start.has_caught_up(now_ms=node.now_ms(), round_ms=node.round_ms(self.group)):
-            self.slow_start = None
-        else:
-            self._consumers.waiting[self] = None
-        if self.open_window != before:
-            self._submit(commands.resize_window(self.id, self.open_window))
-
-    def _advance(self, slow_start: SlowStart) -> None:
-        node = self._consumers.node
-        slow_start.advance(
-            sent=self.sent_count,
-            unacked=self.unacked,
-            now_ms=node.now_ms(),
-            round_ms=node.round_ms(self.group),
-        )
+        if not session.writable:
+            session.stalled[self.id] = self
+        wants_more = could_send and session.writable and limits.state is ACTIVE and not self.read_ahead.count
+        if not wants_more:
+            limits.slow_start.note_busy()
+            return
+        self._consumers.waiting[self] = None
+        if limits.widen(now_ms=node.now_ms(), round_ms=node.round_ms(self.group)):
+            self._submit(self._resize_command())
 
     # Messages that wait for `SharedCredit`
 
@@ -843,7 +704,7 @@ class ClientConsumer:
         if (
             self.has_unsent
             or not buffer.count
-            or self._pending_rewinds
+            or self.limits.pending_rewinds
             or not (limit := self._blocking_limit())
         ):
             return False
@@ -887,15 +748,17 @@ class ClientConsumer:
             session.stalled.pop(self.id, None)
         if limit is None:
             return
-        if not self.has_unsent:
-            self.report_unsent()
-        elif not self.read_ahead.count and not limit.is_exhausted:
+        if self.read_ahead.count:
+            if not self.has_unsent:
+                self.report_unsent()
+        elif self.has_unsent and not limit.is_exhausted:
             self.withdraw_report(is_deferred=True)
 
     def _blocking_limit(self) -> SharedCredit | None:
         """That of its client, if it leaves no credit for the rest of the window."""
-        writer = self.writer
-        if 0 < self.window <= self.unacked or self.state is not ACTIVE or writer is None:
+        writer, limits = self.writer, self.limits
+        is_window_full = 0 < limits.window <= limits.unacked
+        if is_window_full or limits.state is not ACTIVE or writer is None:
             return None
         limit = writer.limit
         return limit if limit is not None and limit.is_exhausted and self.may_yield else None
@@ -904,12 +767,14 @@ class ClientConsumer:
 
     def resize(self, window: int) -> None:
         """Submit a new window. Unsent messages beyond this window go back."""
-        if self.state is NO_CREDIT or (window != self.window and self.state is not ENDED):
-            self._transition("resize")
-            self.window = window
-            self._submit_window(window or commands.UNLIMITED_WINDOW)
-            if self.slow_start is not None:
-                self._consumers.waiting[self] = None
+        limits = self.limits
+        if not limits.resize(window):
+            return
+        resize, kept = self._resize_command(), limits.window_room
+        must_rewind = self.read_ahead.count > kept or limits.depth
+        self._submit(self._with_rewind(resize, kept) if must_rewind else resize)
+        if limits.slow_start is not None:
+            self._consumers.waiting[self] = None
 
     def full_window(self, *, is_scheduled: bool) -> int | None:  # noqa: ARG002 - for subclasses
         """Its window while there is shared credit. None: leave the window as it is."""
@@ -917,54 +782,54 @@ class ClientConsumer:
         assert self.writer.limit is not None
         if self.reads_stream:
             return None
-        return commands.NO_ACK_WINDOW if self.no_ack else window_of(self.prefetch, self.writer.limit.prefetch)
+        return (
+            commands.NO_ACK_WINDOW
+            if self.no_ack
+            else window_of(self.limits.prefetch, self.writer.limit.prefetch)
+        )
 
     def resize_and_rewind(self, window: int) -> None:
         """Like `resize`, but it also returns what was on its way here when the window last shrank."""
         self.resize(window)
-        if window and self.read_ahead.count > (kept := max(window - self.unacked, 0)):
+        if self.read_ahead.count > (kept := self.limits.window_room):
             self._submit(self._rewind(kept))
 
     def narrow_window(self, window: int) -> None:
         """Submit a smaller window, and keep what the group has assigned."""
-        if self.state is ACTIVE and 0 < window < self.window and not self.depth:
-            self.window = window
-            self._submit(commands.resize_window(self.id, self.open_window))
+        if self.limits.narrow(window):
+            self._submit(self._resize_command())
 
     def set_window_cap(self, cap: int) -> None:
         """What the group has assigned within the window stays. One without credit gets its cap with its next window."""
-        before, self.cap = self.capped_window, cap
-        if self.state is not ACTIVE:
-            return
-        is_changed = self.capped_window != before
-        if self.depth and (is_changed or self.window + self.depth > cap):
+        limits = self.limits
+        is_changed = limits.set_cap(cap)
+        is_read_ahead_void = is_changed or limits.allowed_depth(limits.depth) < limits.depth
+        if limits.state is ACTIVE and limits.depth and is_read_ahead_void:
             self.return_read_ahead(needs_reply=True)
         if is_changed:
-            self._submit(commands.resize_window(self.id, self.open_window))
+            self._submit(self._resize_command())
 
     def close_window(self) -> None:
         """Return all unsent messages, and get no new ones until `resize`."""
-        if self.state is ACTIVE:
-            self._transition("run_out")
-            self._submit(self._with_rewind(commands.resize_window(self.id, 0), 0))
+        if self.limits.close():
+            self._submit(self._closed_and_rewound())
 
-    def _submit_window(self, size: int) -> None:
-        kept = max(size - self.unacked, 0)
-        resize = commands.resize_window(self.id, self.open_window)
-        self._submit(
-            self._with_rewind(resize, kept) if self.read_ahead.count > kept or self.depth else resize
-        )
+    def _resize_command(self) -> commands.Parts:
+        return commands.resize_window(self.id, self.limits.open_window)
+
+    def _closed_and_rewound(self) -> commands.Parts:
+        """Make the commands that close the window and return all unsent messages."""
+        return self._with_rewind(commands.resize_window(self.id, 0), 0)
 
     def _set_depth(self, count: int) -> None:
-        node = self._consumers.node
-        if self.window + count > self.cap:
-            count = max(self.cap - self.window, 0)
-        if count == self.depth or self.state is NO_CREDIT or self.slow_start is not None:
+        limits = self.limits
+        if count == limits.depth or (count := limits.allowed_depth(count)) == limits.depth:
             return
         if count:
             # A client without read-ahead needs it soon: its next ack should find a message here.
-            node.submit(self.group, commands.set_read_ahead(self.id, count), is_deferred=self.depth > 0)
-            self.depth = count
+            command = commands.set_read_ahead(self.id, count)
+            self._consumers.node.submit(self.group, command, is_deferred=limits.depth > 0)
+            limits.depth = count
         else:
             self.return_read_ahead(needs_reply=True)
 
@@ -972,9 +837,8 @@ class ClientConsumer:
 
     @property
     def open_window(self) -> int:
-        """Its window in the group, and the one to claim in the next shard; 0: it is closed."""
-        window = 0 if self.state is NO_CREDIT else min(self.window or UNLIMITED, self.cap)
-        return window if self.slow_start is None else min(window, self.slow_start.window)
+        """The window to claim in the next shard; 0: it is closed."""
+        return self.limits.open_window
 
     def relocate(self, places: list[Slice]) -> None:
         """Find the unsent messages in the next shard. It may lack some, as when a stream has dropped them."""
@@ -984,7 +848,7 @@ class ClientConsumer:
 
     def forget_pending_commands(self) -> None:
         """Its last commands may have come after the seal of its empty queue, so no rewind will be answered."""
-        self.depth = self._low_water = self._batched_acks = self._pending_rewinds = 0
+        self.limits.forget_pending_commands()
         self.has_unsent = False
 
     # The end
@@ -995,16 +859,13 @@ class ClientConsumer:
         self._consumers.waiting.pop(self, None)
         self._consumers.unreported.pop(self, None)
         self.suspend()
-        self._transition("end")
+        self.limits.end()
 
     def suspend(self) -> None:
         """Take the writer away. The client is gone, so assigned messages wait for the end."""
         if self.writer is not None:
             self.writer.session.stalled.pop(self.id, None)
             self.writer = None
-
-    def _transition(self, event: Event) -> None:
-        self.state = TRANSITIONS[self.state].get(event, self.state)
 
     def closing(self) -> commands.Parts:
         """Make the command that closes the window before the consumer ends.
@@ -1013,7 +874,7 @@ class ClientConsumer:
         meanwhile. But the window stays open if the consumer reads ahead: when a window changes, the group loses
         track of which messages were read ahead. A consumer without acks gets all that came before its end.
         """
-        return () if self.depth or self.no_ack else commands.resize_window(self.id, 0)
+        return () if self.limits.depth or self.no_ack else commands.resize_window(self.id, 0)
 
     def detach_commands(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and return its unsent messages, also those in flight.
@@ -1024,7 +885,7 @@ class ClientConsumer:
 
     def release_all(self) -> None:
         """Before `leaving`: return what the client holds, so that it does not count as failed either."""
-        if self.unacked and not self.reads_stream:
+        if self.limits.unacked and not self.reads_stream:
             self.close_window()
             self._submit(commands.requeue(self.id, [(1, self.read_ahead.next_id - 1)], failed=False))
 
@@ -1032,8 +893,4 @@ class ClientConsumer:
         """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""
         # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
         # single active consumer begins only when the messages that this client holds are back, too.
-        return (
-            self.detach_commands(0)
-            if self.no_ack
-            else self._with_rewind(commands.resize_window(self.id, 0), 0)
-        )
+        return self.detach_commands(0) if self.no_ack else self._closed_and_rewound()

@@ -83,7 +83,9 @@ class CreditTurns:
         start = self._next_index % len(consumers) if consumers else 0
         order = [*range(start, len(consumers)), *range(start)]
         backed_up = [
-            number for number in order if (each := consumers[number]).read_ahead.count or each.slow_start
+            number
+            for number in order
+            if (each := consumers[number]).read_ahead.count or each.limits.slow_start
         ]
         self._serve(pool, consumers, backed_up)
         if self._closed and pool.credit > 0 and not self._is_reopening:

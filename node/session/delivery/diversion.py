@@ -14,7 +14,8 @@ from node.broker.metadata.records import Move
 from node.broker.queues.commands import Parts
 from node.broker.queues.moves.commands import claim_consumers
 from node.broker.queues.moves.locating import decode_places, locate_held
-from node.session.delivery.consumer import ENDED, ClientConsumer, Consumers
+from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.delivery.send_limits import ENDED
 from node.session.pending_requests import SHELL_PSEUDO_GROUP, PendingRequests
 
 
@@ -70,7 +71,7 @@ class Diversion:
         """A basic.get on another node may wait for it, and a recall would get no answer."""
         for consumer in self._consumers:
             consumer.withdraw_report()
-            if consumer.depth:
+            if consumer.limits.depth:
                 consumer.return_read_ahead(needs_reply=True)
 
     def claim(self, request_id: int) -> Parts:
@@ -116,7 +117,7 @@ class Diversions:
     def is_attaching(self, uid: int) -> bool:
         """Whether a new consumer of a queue still waits for the reply of its group."""
         return any(
-            each is not None and each.state is not ENDED and each.id not in self._consumers.by_id
+            each is not None and each.limits.state is not ENDED and each.id not in self._consumers.by_id
             for session in self.sessions.values()
             for each in session.holders_of(uid).values()
         )

@@ -13,8 +13,8 @@ from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.errors import InternalError
 from node.message import codec
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import UNLIMITED
 from node.session.delivery.read_ahead import GROWTH_RATIO
+from node.session.delivery.send_limits import UNLIMITED
 from node.session.delivery.stream_reader import StreamReader
 
 RecordFilter = Callable[[bytes, int, int], bytes]
@@ -107,10 +107,10 @@ class FilteredReader(StreamReader):
     def _ack_misses(self, misses: Slice) -> None:
         self._session.budget_bytes -= SKIP_COST_BYTES
         self._misses += misses.count
-        has_run_dry = self.window and not self.no_ack and not self.read_ahead.count
-        if has_run_dry and self._search_read_ahead >= 2 * self.depth:
+        has_run_dry = self.limits.window and not self.no_ack and not self.read_ahead.count
+        if has_run_dry and self._search_read_ahead >= 2 * self.limits.depth:
             self._set_depth(self._search_read_ahead)
-        self.unacked += misses.count
+        self.limits.unacked += misses.count
         self.ack(*misses.ids)
 
     @property

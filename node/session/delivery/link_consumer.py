@@ -7,7 +7,8 @@ from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, origin_hash
 from node.broker.queues import commands
 from node.broker.queues.commands.links import FIRST_DELIVERY_ID_MAX, Sequences
 from node.message import codec
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.send_limits import UNLIMITED
 
 ID_GAP = 1 << 24
 """Far more ids than a group can have assigned to a consumer with a prefetch without its node seeing them."""
@@ -50,7 +51,7 @@ class LinkConsumer(ClientConsumer):
         """The sequence and first id for its successor on the same channel, so that a destination remembers only one."""
         own_id, sequence = self.sequences[-1]
         first_id = max(own_id, self.read_ahead.next_id) + ID_GAP
-        return (sequence, first_id) if self.prefetch and first_id <= FIRST_DELIVERY_ID_MAX else None
+        return (sequence, first_id) if self.limits.prefetch and first_id <= FIRST_DELIVERY_ID_MAX else None
 
     def _rewind(self, kept: int) -> commands.Parts:
         """An earlier consumer may have sent the inherited messages, so the group does not take them back."""

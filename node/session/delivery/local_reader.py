@@ -13,7 +13,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams.local_reading import LocalSlices, has_ample_retention
 from node.limits import NEVER_MS
 from node.session.delivery.chunk_reader import ChunkReader
-from node.session.delivery.consumer import NO_CREDIT, UNLIMITED
+from node.session.delivery.send_limits import NO_CREDIT, UNLIMITED
 from node.session.interfaces import NodeInterface
 
 SLICES_PER_READ_MAX = 64
@@ -35,16 +35,16 @@ class LocalReader(ChunkReader):
         super().__init__(*args, **options)
         self._next_id = 1  # until it has read, only the group knows where it begins
         self.timer_due_ms = NEVER_MS  # it is set while the group does not know `_next_id`
-        self._transition("run_out")
+        self.limits.close()
 
     @property
     def lacks_credit(self) -> bool:
-        if self.state is not NO_CREDIT:
+        if self.limits.state is not NO_CREDIT:
             return super().lacks_credit
         return self._credit <= 0 and (found := self._look_up(1)) is not None and bool(found.slices)
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
-        if self.state is not NO_CREDIT:
+        if self.limits.state is not NO_CREDIT:
             return super().flush(count_max)
         session, credit = self._session, self._credit
         session.stalled.pop(self.id, None)
@@ -56,7 +56,7 @@ class LocalReader(ChunkReader):
         found = self._look_up(SLICES_PER_READ_MAX if self._is_filtered else min(credit, SLICES_PER_READ_MAX))
         if found is None:
             self.report()
-            self.resize(self.window)
+            self.resize(self.limits.window)
             return False
         return self._send(found)
 
@@ -81,11 +81,10 @@ class LocalReader(ChunkReader):
         )
 
     def ack(self, first_id: int, last_id: int) -> None:
-        if self.state is not NO_CREDIT:
+        if self.limits.state is not NO_CREDIT:
             super().ack(first_id, last_id)
             return
-        self.unacked -= last_id - first_id + 1
-        self._settled_count += last_id - first_id + 1
+        self.limits.release(last_id - first_id + 1)
         if self.timer_due_ms == NEVER_MS:
             self._session.context.timers.after(REPORT_MS, self, self._session)
 

@@ -227,9 +227,13 @@ class ReadAheadBuffer:
             arrivals.append((self.end_id, now_ms, next_id))
         return now_ms - arrivals[0][1] >= AGE_MS_MAX
 
+    def waited_ms(self, now_ms: int) -> int:
+        """For how long the oldest message has been here, as far as `is_stale` has seen."""
+        return now_ms - self._arrivals[0][1] if self._arrivals else 0
+
     def is_overdue(self, now_ms: int) -> bool:
-        """Whether a message has waited for `UNSENT_MS_MAX`, as of the last `is_stale`."""
-        return bool(self._arrivals) and now_ms - self._arrivals[0][1] >= UNSENT_MS_MAX
+        """Whether a message has waited too long even within the window."""
+        return self.waited_ms(now_ms) >= UNSENT_MS_MAX
 
     @property
     def has_moved(self) -> bool:

@@ -7,8 +7,9 @@ from collections.abc import Mapping
 
 from node.broker.queues import commands
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import ACTIVE, UNLIMITED, ClientConsumer, window_of
+from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.credit_turns import CreditTurns
+from node.session.delivery.send_limits import ACTIVE, UNLIMITED, window_of
 
 
 class SharedPrefetch:
@@ -26,7 +27,9 @@ class SharedPrefetch:
     def __init__(self, consumers: Mapping[str, ClientConsumer], session: ClientSession) -> None:
         self._consumers = consumers
         self._turns = CreditTurns(session.context.requests, session)
-        self._unacked_by_consumer = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
+        self._unacked_by_consumer = {
+            each.id: each.limits.unacked for each in consumers.values() if not each.no_ack
+        }
         self.prefetch, self.credit = 0, UNLIMITED - sum(self._unacked_by_consumer.values())
 
     def sent(self, consumer: int, count: int) -> None:
@@ -49,7 +52,7 @@ class SharedPrefetch:
         self.credit += (prefetch or UNLIMITED) - (self.prefetch or UNLIMITED)
         self.prefetch = prefetch
         for consumer in self._consumers.values():
-            if consumer.state is ACTIVE:
+            if consumer.limits.state is ACTIVE:
                 self.resume_window(consumer)
         self.flush()
 
@@ -71,5 +74,7 @@ class SharedPrefetch:
         self._turns.suspend_window(consumer)
 
     def resume_window(self, consumer: ClientConsumer) -> None:
-        window = commands.NO_ACK_WINDOW if consumer.no_ack else window_of(consumer.prefetch, self.prefetch)
+        window = (
+            commands.NO_ACK_WINDOW if consumer.no_ack else window_of(consumer.limits.prefetch, self.prefetch)
+        )
         consumer.resize(window)

@@ -6,7 +6,8 @@ keeps only what it sends in a tick, and at least one message: without any, it wo
 """
 
 from node.session.delivery.client_credit import ClientCredit
-from node.session.delivery.consumer import ACTIVE, ClientConsumer, Consumers
+from node.session.delivery.consumer import ClientConsumer, Consumers
+from node.session.delivery.send_limits import ACTIVE
 
 
 def return_surplus(consumers: Consumers) -> None:
@@ -20,12 +21,12 @@ def return_surplus(consumers: Consumers) -> None:
 def _fit_window(consumer: ClientConsumer, sent_before: int | None) -> bool:
     """Returns whether to look again with the next tick."""
     writer = consumer.writer
-    if writer is None or writer.limit is None or consumer.state is not ACTIVE:
+    if writer is None or writer.limit is None or consumer.limits.state is not ACTIVE:
         return False
     if isinstance(writer.limit, ClientCredit):  # that is not shared, and keeps the window itself
         return False
     is_scheduled = consumer.settings.has_keys_or_throttles
-    if is_scheduled and (sent_before is None or consumer.is_rewinding):
+    if is_scheduled and (sent_before is None or consumer.limits.pending_rewinds):
         return True
     full = consumer.full_window(is_scheduled=is_scheduled)
     if full is None:
@@ -33,6 +34,6 @@ def _fit_window(consumer: ClientConsumer, sent_before: int | None) -> bool:
     if sent_before is None or not is_scheduled or writer.limit.credit > 0:
         consumer.resize(full)
         return False
-    needed = consumer.unacked + max(consumer.sent_count - sent_before, 1)
+    needed = consumer.limits.unacked + max(consumer.sent_count - sent_before, 1)
     consumer.resize_and_rewind(min(needed, full))
     return needed < full or consumer.read_ahead.count > 0

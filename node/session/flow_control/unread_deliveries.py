@@ -53,7 +53,7 @@ class UnreadDeliveries:
         for consumers in (fed, *before.values()):
             for consumer in consumers:
                 writer, progress = consumer.writer, consumer.progress
-                if consumer.window or consumer.unacked < WATCHED_UNACKED_MIN or writer is None:
+                if consumer.limits.window or consumer.limits.unacked < WATCHED_UNACKED_MIN or writer is None:
                     continue
                 if now_ms - progress.active_ms < ACK_IDLE_MS and progress.rate(now_ms) >= per_s_min:
                     start = before.get(consumer.uid, {}).get(consumer)
@@ -72,7 +72,7 @@ class UnreadDeliveries:
             count += consumer.read_ahead.count
             if total_bytes > bytes_before:
                 sent = consumer.assigned_count - consumer.read_ahead.count - sent_before
-                count += min(waiting_bytes * sent // (total_bytes - bytes_before), consumer.unacked)
+                count += min(waiting_bytes * sent // (total_bytes - bytes_before), consumer.limits.unacked)
         return count
 
     def note_report(self, node: int, counts: Mapping[int, int], now_ms: int) -> None:

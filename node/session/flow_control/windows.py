@@ -22,9 +22,10 @@ from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
+from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.delivery.getter import Getter
 from node.session.delivery.progress import AckProgress
+from node.session.delivery.send_limits import UNLIMITED
 from node.session.flow_control.charges import ASSIGNED_RUN
 from node.session.flow_control.memory_guard import MemoryGuard
 
@@ -67,10 +68,10 @@ class WindowCaps:
             cap = 1
         self._memory_guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
         if cap < WINDOW_MAX:  # also if it wants less now: its window may grow
-            consumer.cap = cap
+            consumer.limits.cap = cap
 
     def add(self, consumer: ClientConsumer) -> None:
-        if consumer.cap != UNLIMITED:
+        if consumer.limits.cap != UNLIMITED:
             self._capped_consumers[consumer] = 0
             self._busy_consumer_count += 1
 
@@ -138,7 +139,7 @@ class WindowCaps:
         uncapped = (
             each
             for each in self._consumers.by_id.values()
-            if each.cap == UNLIMITED and not (spares_usual and _has_usual_prefetch(each))
+            if each.limits.cap == UNLIMITED and not (spares_usual and _has_usual_prefetch(each))
         )
         for consumer in list(islice(uncapped, CAP_CHANGES_PER_TICK)):
             self._set_cap(consumer, self._fair_share_cap(len(self._consumers.by_id)))
@@ -154,7 +155,7 @@ class WindowCaps:
             if consumer.read_ahead.slice_count > UNSENT_SLICES_MAX:
                 cap = min(cap, CAPPED_WINDOW_MAX)
             # The share changes a little with each tick, which is not worth a command.
-            if 2 * cap <= consumer.cap:
+            if 2 * cap <= consumer.limits.cap:
                 self._set_cap(consumer, cap)
 
     def _raise_caps(self) -> int:
@@ -166,9 +167,9 @@ class WindowCaps:
             if consumer.id not in self._consumers.by_id:
                 del self._capped_consumers[consumer]
                 continue
-            buffer, cap = consumer.read_ahead, consumer.cap
+            buffer, cap = consumer.read_ahead, consumer.limits.cap
             self._capped_consumers[consumer] = sent = consumer.assigned_count - buffer.count
-            busy += sent > before or consumer.unacked + buffer.count > 0
+            busy += sent > before or consumer.limits.unacked + buffer.count > 0
             if 2 * buffer.slice_count > UNSENT_SLICES_MAX or (
                 self._memory_guard.is_recovering_from_oom and consumer.reads_stream
             ):
@@ -176,7 +177,7 @@ class WindowCaps:
             if 2 * (sent - before) >= cap:
                 hungry.append(consumer)
             elif 2 * buffer.count <= cap:
-                (hungry if 2 * consumer.unacked >= cap else idle).append(consumer)
+                (hungry if 2 * consumer.limits.unacked >= cap else idle).append(consumer)
         spare, share, served = self._spare_runs(), self._fair_share_cap(busy), hungry[:CAP_CHANGES_PER_TICK]
         for consumer in served:
             self._capped_consumers[consumer] = self._capped_consumers.pop(
@@ -197,13 +198,15 @@ class WindowCaps:
                 self._memory_guard.available(ASSIGNED_RUN, is_urgent=_has_usual_prefetch(consumer))
                 >= 2 * CAP_MIN
             )
-        held = consumer.unacked + consumer.read_ahead.count
-        cap, enough = max(consumer.cap, held) + part, _wanted_window(consumer) + READ_AHEAD_MAX
+        held = consumer.limits.unacked + consumer.read_ahead.count
+        cap, enough = max(consumer.limits.cap, held) + part, _wanted_window(consumer) + READ_AHEAD_MAX
         if not part:
-            if share >= 2 * consumer.cap:
+            if share >= 2 * consumer.limits.cap:
                 consumer.set_window_cap(share)
         elif part >= WINDOW_MAX or cap >= enough:
-            self._memory_guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
+            self._memory_guard.spend(
+                ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.limits.cap, 0)))
+            )
             self._remove_cap(consumer)
         else:
             self._memory_guard.spend(ASSIGNED_RUN.times(part))
@@ -226,8 +229,8 @@ class WindowCaps:
 
 
 def _has_usual_prefetch(consumer: ClientConsumer) -> bool:
-    return not consumer.reads_stream and (consumer.no_ack or 0 < consumer.window <= USUAL_PREFETCH_MAX)
+    return not consumer.reads_stream and (consumer.no_ack or 0 < consumer.limits.window <= USUAL_PREFETCH_MAX)
 
 
 def _wanted_window(consumer: ClientConsumer) -> int:
-    return min(consumer.window or UNLIMITED, WINDOW_MAX if consumer.reads_stream else UNLIMITED)
+    return min(consumer.limits.window or UNLIMITED, WINDOW_MAX if consumer.reads_stream else UNLIMITED)

@@ -6,7 +6,8 @@ from node.broker.effects import Slice
 from node.broker.queues import commands
 from node.protocols.amqp091.wire import methods as m
 from node.session.clients.client import ClientSession
-from node.session.delivery.consumer import ClientConsumer, State
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.send_limits import State
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
 
@@ -66,10 +67,10 @@ def test_consumer_with_a_closed_window_gets_nothing_until_it_is_resized() -> Non
     consumer = _subscribed(broker, writer)
     consumer.close_window()
     client.publish("q", b"1")
-    assert (consumer.state, len(writer.got)) == (State.NO_CREDIT, 1)
+    assert (consumer.limits.state, len(writer.got)) == (State.NO_CREDIT, 1)
     consumer.resize(PREFETCH)
     broker.run()
-    assert (consumer.state, len(writer.got)) == (State.ACTIVE, 2)
+    assert (consumer.limits.state, len(writer.got)) == (State.ACTIVE, 2)
 
 
 def test_ended_consumer_stays_ended() -> None:
@@ -82,7 +83,7 @@ def test_ended_consumer_stays_ended() -> None:
     consumer.end()
     consumer.resize(PREFETCH + 1)
     client.publish("q", b"1")
-    assert (consumer.state, consumer.writer) == (State.ENDED, None)
+    assert (consumer.limits.state, consumer.writer) == (State.ENDED, None)
     assert ready_count(watched(broker)) == 1
 
 

@@ -221,7 +221,7 @@ def test_filter_tests_a_bounded_number_of_bytes_in_a_turn() -> None:
     (consumer,) = consumers_of(broker).by_id.values()
     assert consumer.read_ahead.count == 36
     broker.run()
-    assert (consumer.read_ahead.count, consumer.unacked) == (0, 1)
+    assert (consumer.read_ahead.count, consumer.limits.unacked) == (0, 1)
 
 
 def test_filter_passes_over_lost_messages() -> None:

@@ -1,5 +1,6 @@
 """Messages that a client does not take go back to their queue, and a slow client does not make that a habit."""
 
+from random import Random
 from typing import Any
 
 import pytest
@@ -17,6 +18,7 @@ from tests.node.parts import context_of
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready_count, watched
+from tests.sweeps import sweep
 
 RETURN_MS = UNSENT_MS_MAX + 2 * TICK_MS
 WAYS: dict[str, dict[str, Any]] = {
@@ -216,6 +218,65 @@ def test_no_message_waits_for_long_behind_a_shared_prefetch_that_moves_slowly() 
         _wait(broker, 250)
         client.send(1, m.BasicAck(tag))
     assert _numbers(client) == []
+
+
+def test_short_consumer_timeout_does_not_blame_a_message_that_was_never_sent() -> None:
+    broker, client = _stalled({"x-consumer-timeout": UNSENT_MS_MAX // 2})
+    _publish(broker, range(3))
+    _wait(broker, RETURN_MS)
+    broker.writable(client, is_writable=True)
+    assert _numbers(client) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("seed", sweep(range(100), sample=range(6)))
+def test_client_that_stalls_at_random_gets_messages_in_order_and_in_time(seed: int) -> None:
+    """Only expired ones are missing, and it gets all of the last ones once it keeps up."""
+    broker, chance, ttl_ms = Loopback(output_bytes_max=200), Random(seed), 1_500
+    for queue in "ab":
+        declare(broker, queue, {"x-message-ttl": ttl_ms})
+    no_ack, is_shared = chance.random() < 0.3, chance.random() < 0.5
+    client = _consumer(
+        broker, "a", "b", no_ack=no_ack, prefetch=chance.choice((0, 3, 30)), is_shared=is_shared
+    )
+    published_ms: list[int] = []
+    got: list[int] = []
+    acked = 0
+
+    def look(*, acks: bool) -> None:
+        nonlocal acked
+        new = _numbers(client)
+        assert all(broker.now_ms() <= published_ms[each] + ttl_ms + RETURN_MS for each in new)
+        got.extend(new)
+        if acks and acked < len(got) and not no_ack:
+            acked = chance.randint(acked + 1, len(got))
+            client.send(1, m.BasicAck(acked, multiple=True))
+            look(acks=False)
+
+    def publish(count: int) -> range:
+        numbers = range(len(published_ms), len(published_ms) + 2 * count)
+        published_ms.extend([broker.now_ms()] * len(numbers))
+        _publish(broker, numbers[::2], "a")
+        _publish(broker, numbers[1::2], "b")
+        return numbers
+
+    for _ in range(40):
+        publish(chance.randint(1, 20))
+        broker.writable(client, is_writable=chance.random() < 0.6)
+        ack_chance = chance.choice((0, 0.1, 1))
+        for _ in range(chance.choice((1, 5, 30))):
+            look(acks=chance.random() < ack_chance)
+            broker.tick(TICK_MS)
+        look(acks=False)
+    broker.writable(client, is_writable=True)
+    for _ in range(3):
+        last = publish(3)
+        for _ in range(40):
+            look(acks=True)
+            broker.tick(TICK_MS)
+    assert set(last) <= set(got)
+    for parity in (0, 1):
+        own = [each for each in got if each % 2 == parity]
+        assert own == sorted(set(own))
 
 
 def test_messages_stay_while_their_entry_must_come_from_another_node() -> None:

@@ -9,7 +9,7 @@ from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.queues.commands import consuming
 from node.broker.queues.state.queue import Queue
-from node.session.delivery.consumer import AckBatcher
+from node.session.delivery.ack_batcher import AckBatcher
 from node.session.delivery.getter import Getter
 from node.session.delivery.read_ahead import ReadAheadBuffer
 

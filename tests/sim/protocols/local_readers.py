@@ -13,8 +13,8 @@ from unittest.mock import patch
 
 from node.broker.queues.streams import local_reading
 from node.session.delivery import local_reader, shared_chunks
-from node.session.delivery.consumer import NO_CREDIT
 from node.session.delivery.local_reader import LocalReader
+from node.session.delivery.send_limits import NO_CREDIT
 from node.session.delivery.shared_chunks import SharedChunks
 from tests.protocols.stream import frames
 from tests.sim.checks.history import require
@@ -107,12 +107,12 @@ class LocalReaders(Part):
         changes, ack, resize, take = self.run.changes, LocalReader.ack, LocalReader.resize, SharedChunks.take
 
         def noted_ack(reader: LocalReader, first_id: int, last_id: int) -> None:
-            if reader.state is NO_CREDIT:
+            if reader.limits.state is NO_CREDIT:
                 changes["local chunks"] += 1
             ack(reader, first_id, last_id)
 
         def noted_resize(reader: LocalReader, window: int) -> None:
-            if reader.state is NO_CREDIT:
+            if reader.limits.state is NO_CREDIT:
                 changes["local readers that opened their windows"] += 1
             resize(reader, window)
 

@@ -45,7 +45,7 @@ def test_read_ahead_shrinks_when_the_network_is_fast_again() -> None:
     cluster, worker = _working(2, 40)
     (consumer,) = cluster.cores[2].frontend._context.consumers.by_id.values()
     usual_count = read_ahead.READ_AHEAD_MS_MIN // JOB_MS + 2 * read_ahead.EXTRA_COUNT
-    assert consumer.depth > usual_count
+    assert consumer.limits.depth > usual_count
     set_delay(cluster, 1)
     assert _busy_ms(cluster, worker) == MEASURED_MS
-    assert consumer.depth <= usual_count
+    assert consumer.limits.depth <= usual_count

@@ -122,8 +122,8 @@ class ConsumingLink(LinkChannel):
         if event.outcome in REQUEUE_DISPOSITIONS:
             self._credit.returned()
         if (cancelled := self._cancelled_consumer) is not None:
-            cancelled.unacked -= sum([last - first + 1 for _, first, last in event.deliveries])
-            if not cancelled.unacked:
+            cancelled.limits.unacked -= sum([last - first + 1 for _, first, last in event.deliveries])
+            if not cancelled.limits.unacked:
                 self.handle(Request(self.wire, cancelled))
 
     # Deliveries
@@ -203,7 +203,7 @@ class ConsumingLink(LinkChannel):
             return
         if consumer.settings.single_active:
             wire.tell_active(is_active=False)
-        if consumer.unacked:
+        if consumer.limits.unacked:
             wire.release_unsettled()
             self._end_idle_drain()
         else:

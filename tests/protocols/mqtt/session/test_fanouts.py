@@ -94,4 +94,4 @@ def test_a_device_that_has_answered_costs_little_work_and_memory() -> None:
     owners = [consumer, consumer.read_ahead, consumer.progress, consumer.filters, consumer.session.outbound]
     parts = [each for each in gc.get_referents(*owners) if type(each) in (dict, list, tuple, deque)]
     size_bytes = sum([sys.getsizeof(each) for each in owners + parts])
-    assert (consumer.unacked, work.lines < 110, size_bytes < 1_400) == (0, True, True)
+    assert (consumer.limits.unacked, work.lines < 110, size_bytes < 1_400) == (0, True, True)

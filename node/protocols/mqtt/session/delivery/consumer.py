@@ -19,7 +19,8 @@ from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import vhost_error
-from node.session.delivery.consumer import UNLIMITED, ClientConsumer
+from node.session.delivery.consumer import ClientConsumer
+from node.session.delivery.send_limits import UNLIMITED
 from node.session.delivery.shared_slices import SharedRecords
 
 CONSUMER_TAG: Final = "mqtt"
@@ -76,7 +77,7 @@ class QueueConsumer(ClientConsumer, ABC):
         return False
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
-        if self._pending_rewinds:
+        if self.limits.pending_rewinds:
             return  # the group is about to take these messages back, too
         self.read_ahead.add(slices)
         self.flush()
@@ -110,6 +111,11 @@ class QueueConsumer(ClientConsumer, ABC):
     def credit(self) -> int:
         """A connection that closes may have lost its deliveries to the next one."""
         return 0 if self.is_held or self.session.mqtt.closing else self._outbound.credit
+
+    @property
+    def prefetch(self) -> int:
+        """The receive maximum bounds no window: messages at QoS 0 do not count for it."""
+        return 0
 
     @property
     def is_exhausted(self) -> bool:

@@ -106,7 +106,7 @@ class Outbound:
         self.session.flush()
 
     def resume_window(self, consumer: ClientConsumer) -> None:
-        consumer.resize(consumer.full_window(is_scheduled=False) or consumer.window)
+        consumer.resize(consumer.full_window(is_scheduled=False) or consumer.limits.window)
 
     # Deliveries
 

@@ -151,7 +151,7 @@ class SessionConsumer(QueueConsumer):
         return super().full_window(is_scheduled=is_scheduled)
 
     def takes_shared(self) -> bool:
-        return not self._pending_rewinds
+        return not self.limits.pending_rewinds
 
     def write_shared(self, _consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
         """Whatever may hold a message back or drop it is left to `write`."""

@@ -22,8 +22,8 @@ from node.protocols.mqtt.session.delivery.withheld import (
 from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
-from node.session.delivery.consumer import UNLIMITED
 from node.session.delivery.credit_turns import CreditTurns
+from node.session.delivery.send_limits import UNLIMITED
 from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
 from node.session.pending_requests import Script, Task
 
@@ -80,7 +80,7 @@ class ShareConsumer(QueueConsumer):
 
     @property
     def open_window(self) -> int:
-        return self.window + self._extra_window if self._extra_window else super().open_window
+        return self.limits.window + self._extra_window if self._extra_window else super().open_window
 
     @property
     def may_yield(self) -> bool:
@@ -108,7 +108,7 @@ class ShareConsumer(QueueConsumer):
         has_sent = super().flush(count_max)
         if self._extra_window < min(self._withheld_count, WITHHELD_MAX) and not self._is_giving_way:
             self._extra_window = min(2 * self._withheld_count, WITHHELD_MAX)
-            self._submit(commands.resize_window(self.id, self.window + self._extra_window))
+            self._submit(commands.resize_window(self.id, self.limits.window + self._extra_window))
         return has_sent
 
     def _dispose_of_withheld(self, task: Task) -> Script:
@@ -135,7 +135,7 @@ class ShareConsumer(QueueConsumer):
         if self._is_giving_way:
             self._is_giving_way = False
             return
-        self._is_giving_way = wanted_count > self.window
+        self._is_giving_way = wanted_count > self.limits.window
         more_ms = returned_count - wanted_count + wanted_count // WANTED_PER_MS
         self._pause_ms = min(WITHHOLD_MS_MIN + more_ms, WITHHOLD_MS_MAX)
 
@@ -183,7 +183,7 @@ class ShareConsumer(QueueConsumer):
 
     def check_stall(self) -> bool:
         now_ms = self.session.node.run_ms()
-        is_busy = self.lacks_credit or self.unacked - self._withheld_count >= super().open_window
+        is_busy = self.lacks_credit or self.limits.unacked - self._withheld_count >= self.limits.open_window
         if not is_busy or self._busy_since is None or self._busy_since[0] != self.sent_count:
             self._busy_since = (self.sent_count, now_ms) if is_busy else None
             return False

@@ -276,7 +276,7 @@ class PersistentSubscriptions(Subscriptions):
         session.context.queue_creator.ensure(record, is_deferred=True)
         reply = yield from session.context.batcher.ask(
             script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
-            window=consumer.capped_window,
+            window=consumer.limits.capped_window,
         )  # fmt: skip
         if reply is Rejection.EXCLUSIVE_USE:
             raise Refusal(Reason.SERVER_BUSY, f"queue '{record.name}' has an exclusive consumer: cancel it")

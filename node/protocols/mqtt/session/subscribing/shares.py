@@ -89,7 +89,7 @@ class Shares:
         session.context.queue_creator.ensure(record)
         rejection: Rejection | None = yield from session.script.ask(
             record.group, commands.attach, session.id, consumer.id, record.uid,
-            prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
+            prefetch=consumer.limits.capped_window, no_ack=False, exclusive=False, priority=0,
             settles_on_send=True,  # at QoS 0
         )  # fmt: skip
         if rejection is not None:
@@ -122,7 +122,9 @@ class Shares:
         session, consumer = self._session, self.by_filter.pop(share, None)
         if consumer is not None:
             consumer.end()
-            self._ended_consumers = [each for each in (*self._ended_consumers, consumer) if each.unacked]
+            self._ended_consumers = [
+                each for each in (*self._ended_consumers, consumer) if each.limits.unacked
+            ]
             session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
             yield from session.script.ask(consumer.group, consumer.detach_commands)
             session.service.queue_expiry.suspect(consumer.uid)

@@ -311,7 +311,7 @@ class Subscriptions(ABC):
         consumers = list(self.consumers())
         if self._shares is not None and self._shares.share_credit(consumers):
             return
-        if consumers and ((own := consumers[0]).read_ahead.count or own.slow_start is not None):
+        if consumers and ((own := consumers[0]).read_ahead.count or own.limits.slow_start is not None):
             own.flush()
 
     def close(self) -> None:
