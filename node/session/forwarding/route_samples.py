@@ -24,13 +24,14 @@ SAMPLES_MAX = 64
 SAMPLE_BYTES_MAX: Final = 4_096
 """A letter with longer properties is not kept."""
 SCAN_LETTERS_MAX = 128
-"""Letters without a route that one `RouteSamples.look` reads."""
+SCAN_BYTES_MAX: Final = 4 << 20
+"""One `RouteSamples.look` reads so many letters, and stops at the first run beyond so many bytes of bodies."""
 
 
 class Prospect(Enum):
     """What a look at the letters has found."""
 
-    CAN_GO = auto()  # at least one of them, if only to be dropped
+    CAN_GO = auto()  # at least one of them probably can, if only to be dropped
     UNKNOWN = auto()  # not all have been tried with the present routes
     MUST_WAIT = auto()
 
@@ -47,10 +48,10 @@ class _Sample(NamedTuple):
 class RouteSamples:
     """Reads each letter of a queue once, and keeps a sample of each route, to be tried after a change.
 
-    If there are too many routes, it reads the letters again after a change.
+    If there are too many routes, it reads the letters again after a change. While their exchange leads nowhere, it
+    reads none: they may be millions, and each new leader would begin again.
 
     Attributes:
-        read_through: the number of the last letter that it has read.
         routed: how many letters the last `look` has routed.
         has_oversized: some letter matches a binding, and waits because it is too large for that queue.
     """
@@ -61,7 +62,8 @@ class RouteSamples:
         self.router = DeadLetterRouter(context, uid, TemplateCache())
         self._samples: dict[tuple[str | bytes, ...], _Sample] = {}
         self._lacks_samples = self._are_samples_stale = self._is_reading_stale = self.has_oversized = False
-        self.read_through = self.routed = 0
+        self._has_led_nowhere = False  # since the last change
+        self._read_through = self.routed = 0
 
     def note_change(self) -> None:
         """Letters that were tried before may have a route now."""
@@ -74,18 +76,35 @@ class RouteSamples:
             return Prospect.CAN_GO
         if not record.settings.dead_letters:  # the group will soon drop them
             return Prospect.MUST_WAIT
+        if self._leads_nowhere(record):
+            self._has_led_nowhere, self._are_samples_stale, self.has_oversized = True, False, False
+            return Prospect.MUST_WAIT
+        # With a first binding, no letter has been read. It is mostly meant for them, and the forwarder is quicker.
+        is_first_binding = self._has_led_nowhere and self._are_samples_stale
+        self._has_led_nowhere &= not is_first_binding
+        if_unread = Prospect.CAN_GO if is_first_binding else Prospect.UNKNOWN
         try:
             if (self._are_samples_stale and self._try_samples(record)) or self._read_on(record, waiting):
                 return Prospect.CAN_GO
         except NoPlanYet, RepairPending:
-            return Prospect.UNKNOWN
-        if any(waiting.lines[key].last_number > self.read_through for key in waiting.keys_of(NO_TARGET)):
-            return Prospect.UNKNOWN
+            return if_unread
+        if waiting.last_number_for(NO_TARGET) > self._read_through:
+            return if_unread
         if self._lacks_samples and self._is_reading_stale:
-            self.read_through, self._is_reading_stale, self._lacks_samples = 0, False, False
+            self._read_through, self._is_reading_stale, self._lacks_samples = 0, False, False
             return Prospect.UNKNOWN
         self._is_reading_stale = False
         return Prospect.MUST_WAIT
+
+    def _leads_nowhere(self, record: QueueRecord) -> bool:
+        """Whether no letter can have a route, whatever its keys and headers are."""
+        topology, (name, key) = self._context.node.metadata.topology, record.settings.dead_letter_route
+        if not name:
+            return key is not None and topology.queue(record.vhost, key) is None
+        exchange = topology.exchange(record.vhost, name)
+        return exchange is None or (
+            exchange.alternate is None and not topology.bindings_from(record.vhost, name)
+        )
 
     def _try_samples(self, record: QueueRecord) -> bool:
         for known_key, sample in list(self._samples.items()):
@@ -100,8 +119,8 @@ class RouteSamples:
 
     def _read_on(self, record: QueueRecord, waiting: WaitingLetters) -> bool:
         """Try the next letters. Returns whether one can go, or is unreadable."""
-        tried = 0
-        for first, dead_letter in waiting.letters_for(NO_TARGET, self.read_through):
+        tried = read_bytes = 0
+        for first, dead_letter in waiting.letters_for(NO_TARGET, self._read_through):
             index, command_offset, first_record, count = dead_letter.run[:4]
             wanted = min(count, SCAN_LETTERS_MAX - tried)
             try:
@@ -118,8 +137,9 @@ class RouteSamples:
                 sample = _Sample(waited, message._replace(body=b""), arrival, len(message.body))
                 if self._try_and_keep(record, sample, head_bytes=offset - start - sample.body_bytes):
                     return True
-                self.read_through, tried = number, tried + 1
-            if found.messages < count or tried >= SCAN_LETTERS_MAX:
+                self._read_through, tried = number, tried + 1
+                read_bytes += sample.body_bytes
+            if found.messages < count or tried >= SCAN_LETTERS_MAX or read_bytes >= SCAN_BYTES_MAX:
                 break
         return False
 

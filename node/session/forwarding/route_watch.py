@@ -204,7 +204,7 @@ class RouteWatch:
             return
         is_unchanged = self._changed_places.keys().isdisjoint(self._places[source.uid])
         if has_ended and is_unchanged and node.has_version(self._group, Capability.LETTER_BACKLOGS):
-            node.submit(self._group, drop_unroutable(source.uid, samples.read_through))
+            node.submit(self._group, drop_unroutable(source.uid, waiting.last_number_for(NO_TARGET)))
         self._grace_ends_ms.setdefault(source.uid, node.now_ms() + BINDING_GRACE_MS)
 
     def _grace_left_ms(self) -> int:

@@ -11,6 +11,7 @@ from node.broker.queues.commands.framing import CommandKind
 from node.broker.queues.state.waiting_letters import Obstacle
 from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
+from node.session.forwarding import route_samples
 from node.session.forwarding.route_samples import RouteSamples
 from node.session.forwarding.route_watch import BINDING_GRACE_MS
 from tests.session.forwarding.letter_scene import FAR, NEAR, SOURCE, Scene
@@ -270,3 +271,16 @@ def test_waiting_costs_nothing_until_the_exchange_changes(
     assert not looks
     scene.bind(FAR)
     assert scene.take(FAR) == [b"job"]
+
+
+def test_no_letter_is_read_while_the_exchange_leads_nowhere(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(route_samples, "SCAN_LETTERS_MAX", 1)
+    reads, read_on = [], RouteSamples._read_on
+    monkeypatch.setattr(RouteSamples, "_read_on", lambda *given: reads.append(1) or read_on(*given))
+    scene = Scene()
+    for key in ("a", "b", "c", FAR):
+        scene.reject(key, key.encode())
+    scene.broker.tick(1000)
+    assert not reads
+    scene.bind(FAR)
+    assert (scene.take(FAR), scene.waiting()) == ([FAR.encode()], [(Obstacle.UNROUTABLE, 3)])

@@ -52,6 +52,7 @@ def test_binding_for_some_letters_leaves_the_others_waiting() -> None:
 def test_letter_is_found_among_more_routes_than_are_sampled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(route_samples, "SAMPLES_MAX", 2)
     scene = Scene()
+    scene.bind(NEAR)
     for key in ("a", "b", "c", FAR):
         scene.reject(key, key.encode())
     scene.drain(SOURCE)

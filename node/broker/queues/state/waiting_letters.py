@@ -210,10 +210,11 @@ class WaitingLetters:
 
     def is_waiting_for(self, target: int) -> bool:
         """Whether it lacks some letter. Later ones must then wait too, or it would forget the number of that one."""
-        if target not in self._keys_by_target:
-            return False
-        taken = self._taken_through(target)
-        return any(self.lines[key].last_number > taken for key in self._keys_by_target[target])
+        return target in self._keys_by_target and self.last_number_for(target) > self._taken_through(target)
+
+    def last_number_for(self, target: int) -> int:
+        """The number of the last letter in the lines of a target, which must have some."""
+        return max([self.lines[key].last_number for key in self._keys_by_target[target]])
 
     def outline(self) -> WaitingOutline:
         targets = list(filter(self.is_waiting_for, self._keys_by_target))
