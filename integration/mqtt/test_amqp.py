@@ -98,6 +98,28 @@ def test_dead_letter_reaches_a_device(cluster: MqttCluster, channel: Channel, is
         assert device.message().payload == b"expired"
 
 
+@sessions
+def test_device_gets_no_dead_letter_from_before_it_subscribed(
+    cluster: MqttCluster, channel: Channel, is_persistent: bool
+) -> None:
+    """The expired command is dropped, and the rejected one waits for a queue that lasts."""
+    name = f"door-{is_persistent}"
+    channel.queue_declare(name, durable=True, arguments={"x-dead-letter-exchange": "amq.topic"})
+    channel.basic_publish("", name, b"expired", pika.BasicProperties(expiration="0"))
+    channel.basic_publish("", name, b"rejected")
+    delivery = wait_for(lambda: channel.basic_get(name)[0], ANSWER_S_MAX)
+    channel.basic_reject(delivery.delivery_tag, requeue=False)
+    assert wait_for(
+        lambda: "waiting_dead_letters" in cluster.nodes[0].api("GET", f"queues/%2F/{name}"), ANSWER_S_MAX
+    )
+    with Device(cluster.nodes[0], name, is_persistent=is_persistent) as device:
+        device.subscribe(name)
+        bind(channel, f"{name}.failed", name)
+        assert take(channel, f"{name}.failed")[2] == b"rejected"
+        channel.basic_publish("amq.topic", name, b"new")
+        assert device.message().payload == b"new"
+
+
 def test_will_reaches_a_queue(cluster: MqttCluster, channel: Channel) -> None:
     bind(channel, "wills", "wills.#")
     with (

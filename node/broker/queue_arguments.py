@@ -373,7 +373,7 @@ _ROWS = (
         ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="the message's keys",
         hint='Replaces the routing key of dead letters. If left blank, they keep theirs. "" is the empty key.'),
     QueueArgument("x-dead-letter-strategy", _DLX_STRATEGY, "dead_letter_strategy", _ALWAYS,
-        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="wait, up to a bound",
+        ByPolicy.ORDINARY, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="wait for a target",
         hint="By default, dead letters wait for their target. at-most-once drops them; at-least-once drops none."),
     QueueArgument("x-max-length", _LENGTH, "length_max", _ALWAYS,
         ByPolicy.LIMIT, Change.LIVE, InStreams.REFUSED, Redeclared.SAME, Older.ACTS, default="none",

@@ -94,6 +94,7 @@ class DeadLetterTemplate(NamedTuple):
         drop_reason: why they are dropped if the plan has no queue.
         route_key: dead letters for which it is equal have the same route.
         is_move: they are sent with `MessageOptions.move`.
+        is_dead_end: they match no binding or subscription, and neither would any other letter of their queue.
     """
 
     plan: RoutePlan
@@ -106,6 +107,7 @@ class DeadLetterTemplate(NamedTuple):
     drop_reason: Exit = Exit.UNROUTABLE
     route_key: tuple[str | bytes, ...] = ()
     is_move: bool = False
+    is_dead_end: bool = False
 
 
 class TemplateCache(dict[tuple[int, bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate]):
@@ -199,8 +201,22 @@ class DeadLetterRouter:
         head, encoded, _, _ = parts_of(packed, 0)
         is_cacheable = not view.is_route_random
         route_key: tuple[str | bytes, ...] = (*keys, encoded) if view.was_inspected else tuple(keys)
+        is_dead_end = plan is NOWHERE and (
+            (own_key is not None and not view.was_inspected)
+            or (exchange != TOPIC_EXCHANGE and leads_nowhere(node.metadata.topology, record))
+        )
+        priority = arrival.priority_of(properties)
         return DeadLetterTemplate(
-            plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable, if_nowhere, route_key
+            plan,
+            priority,
+            -1,
+            bcc,
+            head,
+            encoded,
+            is_cacheable,
+            if_nowhere,
+            route_key,
+            is_dead_end=is_dead_end,
         )
 
     def _lasts(self, queue: QueueRecord) -> bool:
@@ -280,6 +296,15 @@ def drops_unroutable(topology: Topology, source: QueueRecord) -> bool:
     if not exchange or source.settings.keeps_every_dead_letter:
         return False
     return topology.exchange(source.vhost, exchange) is not None
+
+
+def leads_nowhere(topology: Topology, source: QueueRecord) -> bool:
+    """Whether no binding can match a dead letter of this queue, whatever its keys and headers are."""
+    name, key = source.settings.dead_letter_route
+    if not name:
+        return key is not None and topology.queue(source.vhost, key) is None
+    exchange = topology.exchange(source.vhost, name)
+    return exchange is None or (exchange.alternate is None and not topology.bindings_from(source.vhost, name))
 
 
 def can_never_take(plan: RoutePlan, body_bytes: int) -> bool:

@@ -8,6 +8,7 @@ dead_letter_retries.py or route_watch.py takes it up. An outbox outlives its que
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from functools import partial
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from cluster.interfaces import LostEntry, RepairPending
@@ -218,6 +219,7 @@ class DeadLetterForwarder:
         )
         self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
         self._last_unroutable_seq = 0  # the end of the outbox when a letter has last found no queue
+        self._dead_end_seq = 0  # the present `forward` has stopped here, because no letter can have a route
         self._drained_end_seq = 0
         self._drained: set[int] = set()  # targets that were empty, and so take the letters below that number
         self._work = 0.0  # of the present `forward`
@@ -296,8 +298,8 @@ class DeadLetterForwarder:
 
     def _send_runs(self, record: QueueRecord, outbox: Outbox) -> None:
         """A batch spans runs, because a client that rejects messages one by one makes a run of each."""
-        self._low, room = 0, self._in_flight_max()
-        for first, dead_letter in outbox:
+        self._low, self._dead_end_seq, room, runs = 0, 0, self._in_flight_max(), iter(outbox)
+        for first, dead_letter in runs:
             self._low, stop = self._low or first, first + room
             last = first + dead_letter.run[3] - 1
             room -= dead_letter.run[3]
@@ -307,6 +309,8 @@ class DeadLetterForwarder:
                 self._submit_open_batch()
             if dead_letter.target or record.settings.dead_letters:
                 if not self._send(record, dead_letter, first, stop):
+                    if self._dead_end_seq:
+                        self._drop_unread(last, runs)
                     return
             elif self._router.is_deleted() and first < stop:
                 self._skip(first, last, Exit.ABANDONED)
@@ -314,6 +318,18 @@ class DeadLetterForwarder:
                 # Either the dead letter exchange is gone, and the group will soon drop the messages. Or it will soon
                 # be in this node's metadata.
                 return
+
+    def _drop_unread(self, last: int, later: Outbox) -> None:
+        """Drop the rest of a run that has met a dead end, and the droppable runs behind it.
+
+        Nobody reads them, so a length limit cannot push out letters faster than they go.
+        """
+        for first, letter in islice(later, IN_FLIGHT_MAX - 1):
+            if letter.target or letter.reason not in DROPPABLE_REASONS or first > self._synced_through_seq:
+                break
+            last = first + letter.run[3] - 1
+            self._work += 1
+        self._skip(self._dead_end_seq, last, Exit.UNROUTABLE)
 
     def _in_flight_max(self) -> int:
         return IN_FLIGHT_MAX
@@ -375,7 +391,6 @@ class DeadLetterForwarder:
                 not route.groups
                 and (fate := self._fate_without_route(record, dead_letter, prepared, number)) is None
             ):
-                self._last_unroutable_seq = self._last_number()
                 break
             options = (
                 prepared.priority,
@@ -420,7 +435,7 @@ class DeadLetterForwarder:
     def _fate_without_route(
         self, record: QueueRecord, dead_letter: DeadLetter, prepared: DeadLetterTemplate, number: int
     ) -> Exit | SetAside | None:
-        """None: it stays due, and is routed again after a read barrier.
+        """None: it is routed again after a read barrier, or left to `_drop_unread`.
 
         The letters of a deleted queue wait for no binding: nobody could see them, or give them up.
         """
@@ -429,7 +444,13 @@ class DeadLetterForwarder:
         is_dropped = is_droppable and drops_unroutable(self._context.node.metadata.topology, record)
         if may_wait and not is_dropped and prepared.drop_reason is Exit.UNROUTABLE:
             return _UNTIL_ROUTED
-        return prepared.drop_reason if number <= self._synced_through_seq else None
+        if number > self._synced_through_seq:
+            self._last_unroutable_seq = self._last_number()
+        elif prepared.is_dead_end and not self._context.taps.open:
+            self._dead_end_seq = number
+        else:
+            return prepared.drop_reason
+        return None
 
     def _show_to_taps(self, record: QueueRecord, packed: bytes, route: RoutePlan) -> None:
         self._context.taps.observe_records(record.vhost, [(1, packed)], is_routed=bool(route.groups))

@@ -16,6 +16,7 @@ from node.session.forwarding.dead_letter_routing import (
     DeadLetterRouter,
     TemplateCache,
     can_never_take,
+    leads_nowhere,
 )
 from node.session.publishing.router import NoPlanYet
 
@@ -76,7 +77,7 @@ class RouteSamples:
             return Prospect.CAN_GO
         if not record.settings.dead_letters:  # the group will soon drop them
             return Prospect.MUST_WAIT
-        if self._leads_nowhere(record):
+        if leads_nowhere(self._context.node.metadata.topology, record):
             self._has_led_nowhere, self._are_samples_stale, self.has_oversized = True, False, False
             return Prospect.MUST_WAIT
         # With a first binding, no letter has been read. It is mostly meant for them, and the forwarder is quicker.
@@ -95,16 +96,6 @@ class RouteSamples:
             return Prospect.UNKNOWN
         self._is_reading_stale = False
         return Prospect.MUST_WAIT
-
-    def _leads_nowhere(self, record: QueueRecord) -> bool:
-        """Whether no letter can have a route, whatever its keys and headers are."""
-        topology, (name, key) = self._context.node.metadata.topology, record.settings.dead_letter_route
-        if not name:
-            return key is not None and topology.queue(record.vhost, key) is None
-        exchange = topology.exchange(record.vhost, name)
-        return exchange is None or (
-            exchange.alternate is None and not topology.bindings_from(record.vhost, name)
-        )
 
     def _try_samples(self, record: QueueRecord) -> bool:
         for known_key, sample in list(self._samples.items()):

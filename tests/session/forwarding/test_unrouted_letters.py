@@ -12,6 +12,7 @@ from node.broker.queues.state.waiting_letters import Obstacle
 from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from node.session.forwarding import route_samples
+from node.session.forwarding.dead_letter_routing import DeadLetterRouter
 from node.session.forwarding.route_samples import RouteSamples
 from node.session.forwarding.route_watch import BINDING_GRACE_MS
 from tests.session.forwarding.letter_scene import FAR, NEAR, SOURCE, Scene
@@ -60,6 +61,31 @@ def test_what_a_length_limit_pushes_out_is_dropped_without_a_binding() -> None:
     scene = Scene(max_length=1)
     scene.client.publish(SOURCE, b"1", b"2", b"3")
     assert (scene.fates(), scene.waiting()) == ({"unroutable": 2}, [])
+
+
+@pytest.mark.parametrize(
+    "route", [{}, {"dead_letter_routing_key": "unbound"}], ids=["no binding", "fixed key"]
+)
+def test_letters_that_no_binding_can_match_are_dropped_unread(
+    route: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scene = Scene(max_length=1, **route)
+    if route:
+        scene.bind(FAR)
+    read, prepare = [], DeadLetterRouter.prepare
+    monkeypatch.setattr(DeadLetterRouter, "prepare", lambda *given: read.append(1) or prepare(*given))
+    scene.client.publish(SOURCE, *[b"picture"] * 2000)
+    assert scene.fates() == {"unroutable": 1999} and len(read) < 10
+
+
+def test_unroutable_letter_takes_no_other_with_it() -> None:
+    scene = Scene()
+    scene.bind(FAR)
+    scene.broker.held[scene.group] = None
+    for key in ("nowhere", FAR, "nowhere"):
+        scene.expire(key, key.encode())
+    del scene.broker.held[scene.group]
+    assert (scene.drain(FAR), scene.fates()) == ([FAR.encode()], {"unroutable": 2, "forwarded": 1})
 
 
 def test_one_barrier_covers_all_letters_that_have_died_before_it(monkeypatch: pytest.MonkeyPatch) -> None:

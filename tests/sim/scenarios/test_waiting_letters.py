@@ -91,6 +91,29 @@ def test_promoted_standby_has_them(target: dict[str, Any] | None) -> None:
     assert read_dead(successor, target) == [*BODIES, b"in a later round"]
 
 
+def test_next_leader_gives_released_letters_to_no_temporary_queue() -> None:
+    cluster = started(3, 1)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", EXPIRING | {"x-dead-letter-exchange": "later"}, durable=True)
+    assert publish(cluster, client, "q", 3) == [True] * 3
+    leader = known_leader(cluster.cores[1], record_of(cluster).group)
+    watcher = client_of(cluster, leader % 3 + 1)
+    watcher.amqp.declare_exchange(1, "later", "fanout")
+    declare(cluster, watcher, "watch", exclusive=True)
+    declare(cluster, watcher, "dead", durable=True)
+    watcher.amqp.bind(1, "watch", "later", "")
+    watcher.amqp.consume(1, "watch", "w", no_ack=True)
+    watcher.amqp.bind(1, "dead", "later", "")
+    watcher.flush()
+    record = record_of(cluster)
+    machine = replica_at(cluster.cores[leader], record.group).machine
+    until(cluster, lambda: record.uid in machine.with_dead_letters)
+    cluster.crash(leader)
+    step(cluster, watcher, 5_000)
+    assert len(read_dead(cluster, None)) == 3
+    assert not [event for event in watcher.events if isinstance(event, Received)]
+
+
 class ArrivedTwiceError(Exception):
     """Only this is expected, so that a story that has drifted fails."""
 
