@@ -25,6 +25,7 @@ READ_ITEMS = 10
 CHANNELS = range(1, READ_ITEMS + 1)
 QUEUES_PER_POLICY = 20
 EXPIRING_QUEUES = 32
+BURST_MESSAGES = 24
 LARGE_BODY = bytes(8 << 10)
 SECOND_TICKS = 20
 WAITED_TICKS_MAX = 2_000
@@ -74,6 +75,31 @@ def life_of_many_queues(node: MeteredNode, count: int, arguments: Arguments) -> 
             publisher.write(_message(4))
         with node.event("all timers"):
             node.leap(DAY_MS)
+
+
+def bursts_to_many_queues(node: MeteredNode, count: int, arguments: Arguments) -> None:
+    """Each message of a burst differs from the others. What then waits for a time becomes due in one entry."""
+    publisher = node.client()
+    _wait_for_shard(node, _declare(node, count, arguments))
+
+    def broadcast(properties: Iterable[BasicProperties]) -> None:
+        publisher.write(
+            b"".join([content(1, "", b"m", exchange=FANOUT, properties=each) for each in properties])
+        )
+
+    with node.measuring():
+        with node.event("times to live"):
+            broadcast([BasicProperties(expiration=str(MINUTE_MS + each)) for each in range(BURST_MESSAGES)])
+        with node.event("their end"):
+            node.leap(2 * MINUTE_MS)
+        with node.event("priorities"):
+            broadcast([BasicProperties(priority=each) for each in range(11)])
+        with node.event("delays"):
+            broadcast(
+                [BasicProperties(headers={"x-delay": MINUTE_MS + each}) for each in range(BURST_MESSAGES)]
+            )
+        with node.event("the end of the delays"):
+            node.leap(2 * MINUTE_MS)
 
 
 def policy_on_many_queues(node: MeteredNode, count: int, definition: Arguments) -> None:

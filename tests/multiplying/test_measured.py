@@ -14,7 +14,8 @@ from node.broker.argument_tables import encode_table
 from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.metadata.policies import lookup
 from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, QUEUE_ARGUMENTS, ByPolicy, settings_of
-from node.broker.queues import engine
+from node.broker.queues import engine, machine
+from node.broker.queues.commands import costs
 from node.broker.queues.commands.consuming import ACK_STRUCT
 from node.broker.queues.handlers import acks, admin
 from node.broker.queues.kind import EndedKind, Kind
@@ -53,10 +54,18 @@ def definition_of(arguments: Arguments) -> Arguments:
 
 DEFINITIONS = {name: definition_of(each) for name, each in QUEUES.items() if definition_of(each)}
 del DEFINITIONS["stream"]
+BURST_QUEUES = {
+    **{
+        name: QUEUES[name]
+        for name in ("queue", "stream", "fair queue with rates", "queue with retries and dead letters")
+    },
+    "queue with ten priorities": {"x-max-priority": 10},
+}
 CASES: dict[str, tuple[Any, ...]] = {
     **{f"first use: {name}": (stories.first_use, each) for name, each in QUEUES.items()},
     **{f"life: {name}": (stories.life_of_many_queues, each) for name, each in QUEUES.items()},
     **{f"policy: {name}": (stories.policy_on_many_queues, each) for name, each in DEFINITIONS.items()},
+    **{f"bursts: {name}": (stories.bursts_to_many_queues, each) for name, each in BURST_QUEUES.items()},
     "many policies": (stories.many_policies,),
     "many hashes": (stories.many_hashes,),
     "dead letters of one timer": (stories.dead_letters_of_one_timer,),
@@ -64,7 +73,12 @@ CASES: dict[str, tuple[Any, ...]] = {
     "stalled subscriber": (stories.stalled_subscriber,),
     **{f"long: {name}": (stories.life_of_a_long_queue, QUEUES[name]) for name in ("queue", "ordered queue")},
 }
-SAMPLE = ("first use: fair queue with rates", "life: queue", "policy: fair queue with rates")
+SAMPLE = (
+    "first use: fair queue with rates",
+    "life: queue",
+    "policy: fair queue with rates",
+    "bursts: queue with ten priorities",
+)
 
 
 def faults_of(case: str, monkeypatch: pytest.MonkeyPatch, *, is_full: bool = False) -> list[str]:
@@ -96,6 +110,8 @@ def shrink_batches(monkeypatch: pytest.MonkeyPatch, divisor: int) -> None:
         (engine, "ASSIGN_SLICES_MAX"),
         (engine, "UNPORTIONED_MAX"),
         (engine, "PORTION_RUNS"),
+        (engine, "STEP_TIMERS_MAX"),
+        (machine, "UNSAVED_RUNS_MAX"),
         (acks, "UNPORTIONED_MAX"),
         (consumer, "PORTION_RUNS"),
         (jobs, "STARTS_PER_STEP_MAX"),
@@ -148,6 +164,14 @@ def nothing_is_kept_free(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "spare_bytes", lambda _: 0)
 
 
+def few_priorities_are_free(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(costs, "_LANE_BYTES", 0)
+
+
+def timers_leave_their_runs_unpacked(patch: pytest.MonkeyPatch) -> None:
+    patch.setattr(engine, "PACKING_TIMERS_MIN", 1 << 40)
+
+
 def policy_is_free(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(settings_admission, "growth_bytes", lambda *_: 0)
 
@@ -192,6 +216,8 @@ MUTANTS = {
     first_use_is_free: ("first use: queue", "the first use: it grew"),
     creation_in_the_background_is_free: ("life: queue", "the creation in the background: it grew"),
     nothing_is_kept_free: ("life: queue", "the first message: it grew"),
+    few_priorities_are_free: ("bursts: queue with ten priorities", "priorities: it grew"),
+    timers_leave_their_runs_unpacked: ("bursts: queue", "the end of the delays: it grew"),
     policy_is_free: ("policy: fair queue with rates", "the policy: it grew"),
     each_queue_is_matched_with_each_policy: ("many policies", "a policy for no queue, and a message: a turn"),
     topic_is_matched_word_by_word: ("many hashes", "a message with a long key: a turn"),

@@ -43,6 +43,10 @@ RETRIED_RUNS_MAX = 100_000
 UNSAVED_LANES_MAX = 1_024
 """A lane takes most of its memory from one checkpoint to the next. So many more or fewer make one due, or else the
 measurements of the memory guard would lag far behind."""
+PACKING_TIMERS_MIN = 32
+LOOSE_RUNS_MAX = 2
+"""If so many timers fire at once, a queue packs what its timer has moved, unless that is as little as this. The delays
+or times to live of many broadcasts may end together, and nothing can refuse that. `spare_bytes` covers the rest."""
 STEP_TIMERS_MAX = 128
 """The queues that one step arms, or counts after a load."""
 DETACHED_CONSUMERS_MAX = 1_000
@@ -451,7 +455,14 @@ class Engine:
         if self.version >= Behaviour.RELEASE_0_4:  # the order of the timers differs between replicas
             due.sort()
         for uid in due:
-            yield from self._on_timer(self.queues[uid])
+            queue = self.queues[uid]
+            delayed_count = queue.delayed.count
+            yield from self._on_timer(queue)
+            if len(due) >= PACKING_TIMERS_MIN and uid in self.queues:
+                if delayed_count - queue.delayed.count > LOOSE_RUNS_MAX:
+                    queue.pack_new_runs()
+                if queue.outbox.unpacked_count > LOOSE_RUNS_MAX:
+                    queue.outbox.pack()
             yield
 
     def _on_timer(self, queue: Queue) -> Steps[None]:

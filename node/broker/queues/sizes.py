@@ -142,7 +142,7 @@ def _count_blocks(queue: Queue, sizes: Sizes) -> None:
         if section in _SECTIONS_OF_ANY_MESSAGES:
             holder = _holder_of_most_messages(queue)
         blocks[holder] += saved.values()
-        if is_shared:
+        if is_shared or not sizes.is_new(saved):
             counted.update(map(id, saved.values()))
         else:
             sizes.add(holder, PAIR_BYTES + getsizeof(saved), uid=queue.uid)

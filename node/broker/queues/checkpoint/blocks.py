@@ -6,6 +6,7 @@ Since version 22, returned runs are among them. Replicas may cut the same runs i
 import struct
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import starmap
 
 from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.layout import (
@@ -31,8 +32,13 @@ from node.broker.version import Behaviour
 TAKEN_COUNT = struct.Struct(">I")
 INTERNED_BLOCKS_MAX = 64
 INTERNED_BLOCK_BYTES_MAX = 1024
-INTERNED_SECTIONS_MAX = 8
-"""After a fanout, many queues have the same few blocks. So many recent sets of this size share their tables."""
+INTERNED_SECTIONS_MAX = 16
+"""After a fanout, many queues have the same few blocks. So many recent sets of this size share their tables.
+
+Each lane has a section. Queues that differ in some sections still share the tables of the others."""
+
+type _Section = tuple[int, int]
+type _NumberedBlocks = tuple[tuple[int, bytes], ...]
 
 
 def all_rows(queue: Queue, blocks: Blocks) -> Iterator[tuple[bytes, bytes]]:
@@ -87,23 +93,27 @@ def pack(queue: Queue, version: int) -> Blocks:
 
 
 def _intern_blocks(values: Blocks) -> Blocks:
-    """Return the same values. Other queues may have that object too, so it must not change."""
-    if not 0 < len(values) <= INTERNED_SECTIONS_MAX:
-        return values
-    blocks = []
-    for section, by_number in values.items():
-        if (
-            len(by_number) > INTERNED_SECTIONS_MAX
-            or sum(map(len, by_number.values())) > INTERNED_BLOCK_BYTES_MAX
-        ):
-            return values
-        blocks.append((section, tuple(by_number.items())))
-    return _interned_blocks(tuple(blocks))
+    """Return the same values. Other queues may have that object too, or some of its tables, so none may change."""
+    small = [
+        (section, tuple(by_number.items()))
+        for section, by_number in values.items()
+        if len(by_number) <= INTERNED_SECTIONS_MAX
+        and sum(map(len, by_number.values())) <= INTERNED_BLOCK_BYTES_MAX
+    ]
+    if 0 < len(small) == len(values) <= INTERNED_SECTIONS_MAX:
+        return _interned_blocks(tuple(small))
+    shared = {each[0]: _interned_section(*each) for each in small}
+    return dict([shared.get(section, (section, by_number)) for section, by_number in values.items()])
 
 
 @lru_cache(INTERNED_BLOCKS_MAX)
-def _interned_blocks(blocks: tuple[tuple[tuple[int, int], tuple[tuple[int, bytes], ...]], ...]) -> Blocks:
-    return {section: dict(by_number) for section, by_number in blocks}
+def _interned_blocks(sections: tuple[tuple[_Section, _NumberedBlocks], ...]) -> Blocks:
+    return dict(starmap(_interned_section, sections))
+
+
+@lru_cache(INTERNED_BLOCKS_MAX)
+def _interned_section(section: _Section, blocks: _NumberedBlocks) -> tuple[_Section, dict[int, bytes]]:
+    return section, dict(blocks)
 
 
 def read_block(queue: Queue, key: bytes, value: bytes) -> None:

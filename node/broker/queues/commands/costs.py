@@ -39,7 +39,9 @@ _FAIR_KEY_BYTES = 512
 _UNIQUE_ID_BYTES = 256
 _DEAD_LETTER_BYTES = 160
 _LANE_BYTES = 1536
-"""A run may be the first of its priority. Most of this comes with the next checkpoint."""
+"""A run may be the first of its priority. Most of this is for the rows of the next checkpoint."""
+_LANE_SPARE_BYTES = _LANE_BYTES // 2
+"""A broadcast may overdraw the room while the checkpoint of the one before it is still to come."""
 _QUEUE_BYTES = 3584
 _STREAM_BYTES = 2 << 10
 _SPARE_BYTES = 1792
@@ -52,7 +54,7 @@ _FAIR_STATE_BYTES = 7 << 10
 _KEYED_STATE_BYTES = 4 << 10
 _UNIQUE_STATE_BYTES = 1 << 10
 FREE_LANES_MAX = 10
-"""So many lanes take less than their queue was charged, so the usual priorities make no fanout costly."""
+"""So many lanes stay open while they are empty; see `Queue.has_surplus_lanes`."""
 
 
 class Urgency(IntEnum):
@@ -67,8 +69,12 @@ def run_bytes(settings: Settings) -> int:
     """The memory that a new run can take in a queue."""
     key_bytes = _FAIR_KEY_BYTES if settings.is_fair else _ORDER_KEY_BYTES if settings.key_by else 0
     pushed_out_bytes = _DEAD_LETTER_BYTES * (settings.is_limited and settings.dead_letters)
-    lane_bytes = _LANE_BYTES * (settings.priority_max > FREE_LANES_MAX or settings.has_quorum_priorities)
+    lane_bytes = _LANE_BYTES * _has_lanes(settings)
     return RUN_BYTES + key_bytes + lane_bytes + _UNIQUE_ID_BYTES * settings.is_unique + pushed_out_bytes
+
+
+def _has_lanes(settings: Settings) -> bool:
+    return settings.priority_max > 0 or settings.has_quorum_priorities
 
 
 def state_bytes(settings: Settings) -> int:
@@ -87,9 +93,10 @@ def spare_bytes(settings: Settings) -> int:
     has_history = settings.is_stream or settings.retention_ms > 0
     letters_bytes = _WAITING_LETTERS_BYTES if settings.dead_letters and settings.keeps_dead_letters else 0
     ids_bytes = _ID_TABLE_BYTES * (settings.is_unique + bool(settings.dedup_window))
-    return (
-        _SPARE_BYTES + state_bytes(settings) // 3 + _HISTORY_BYTES * has_history + letters_bytes + ids_bytes
+    parts_bytes = (
+        _HISTORY_BYTES * has_history + _LANE_SPARE_BYTES * _has_lanes(settings) + letters_bytes + ids_bytes
     )
+    return _SPARE_BYTES + state_bytes(settings) // 3 + parts_bytes
 
 
 def spare_bytes_of_all(settings: Iterable[Settings]) -> int:

@@ -199,6 +199,8 @@ class Fanout:
             queue.delayed.share_newest(index, offset, self._interned)
         if queue.kind.history is not None:
             queue.kind.history.share_newest(self._interned)
+            if self._options is not None and self._options.columns:  # each message may be an extent
+                queue.kind.history.pack_tail()
             if not queue.consumers.attached_count:
                 queue.kind.history.keep_packed()
 

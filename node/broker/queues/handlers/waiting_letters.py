@@ -53,6 +53,7 @@ def set_aside(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: 
         first, dead_letter = outbox.peek()
         run = outbox.take(last - first + 1)
         waiting.add(first, dead_letter._replace(run=run), targets, is_partial=is_partial)
+        engine.unsaved_runs += 1
     for target in targets:  # a former leader may name one that is deleted by now
         if target in waiting.targets and waiting.targets[target].taken_through == DELETED:
             yield from _give_up_target(engine, queue, waiting, target)

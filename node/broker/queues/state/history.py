@@ -302,7 +302,11 @@ class History:
         self._stays_packed = True
         last = self._blocks[-1] if self._blocks else None
         if isinstance(last, list) and self.end % _REPACK_EVERY_MESSAGES < last[-1].run[COUNT]:
-            self._blocks[-UNPACKED_TAIL_BLOCKS:] = map(_pack_extents, self._blocks[-UNPACKED_TAIL_BLOCKS:])
+            self.pack_tail()
+
+    def pack_tail(self) -> None:
+        """Pack the newest blocks, without waiting for a checkpoint."""
+        self._blocks[-UNPACKED_TAIL_BLOCKS:] = map(_pack_extents, self._blocks[-UNPACKED_TAIL_BLOCKS:])
 
     def share_newest(self, equal: dict[Any, Any]) -> None:
         """Replace the last extent by the one in `equal`, or add it to that."""

@@ -128,7 +128,7 @@ class Lane:
 
     def _unpack_next_block(self) -> None:
         """Fill `ready`, which is empty, with the runs that come next."""
-        self.ready.extend(packed.unpack_shared(self._pop_block()))
+        self.ready += packed.unpack_shared(self._pop_block())
         self._merge_tail_into_ready()
 
     def _pop_block(self) -> bytes:
@@ -141,7 +141,7 @@ class Lane:
     def _merge_tail_into_ready(self) -> None:
         """Make `ready` and `tail` one object if the last block between them has just gone."""
         if not self.packed:
-            self.ready.extend(self.tail)
+            self.ready += self.tail
             self.tail = self.ready
 
     def repack(self, blocks: Iterable[tuple[int, bytes]]) -> None:
@@ -351,16 +351,15 @@ class Lane:
         self.is_head_taken = True
         self.head = self.end
         self.packed_count = 0
-        self.ready.clear()
+        self.tail = self.ready = []
         self.packed.clear()
-        self.tail = self.ready
         self.returned = NO_RETURNED
 
     def shrink(self) -> None:
         """Give up the tables that are empty."""
         self.returned = self.returned if self.returned.run_count else NO_RETURNED
         if not self.ready:
-            self.ready = []
+            self.ready = EMPTY_LIST if self.packed else []
         if not self.packed:
             self.packed, self.tail = EMPTY_LIST, self.ready
 

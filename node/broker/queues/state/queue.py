@@ -372,6 +372,13 @@ class Queue(CountedByOwner):
             if len(lane.tail) > 4 * BLOCK_RUNS:
                 lane.pack()
 
+    def pack_new_runs(self) -> None:
+        """Pack the runs at the ends of the lanes and of the history, however few they are."""
+        for lane in self.in_order:
+            lane.pack()
+        if self.kind.history is not None:
+            self.kind.history.pack_tail()
+
     def top(self) -> Lane:
         """Return the lane with the next message. The queue must not be empty."""
         if not self.by_priority:
