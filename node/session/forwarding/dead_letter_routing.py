@@ -220,7 +220,7 @@ class DeadLetterRouter:
         )
 
     def _lasts(self, queue: QueueRecord) -> bool:
-        """Whether a queue may get letters that have waited. MQTT gives a session nothing from before it subscribed."""
+        """Whether a queue may get letters that have waited. A subscription to topics gets nothing from its past."""
         return not queue.is_temporary and self._context.node.metadata.subscribers.queue(queue.uid) is None
 
     def plan_to(self, queue: QueueRecord) -> RoutePlan:

@@ -344,6 +344,10 @@ class DeadLetterForwarder:
         record = self._router.queue_record()
         return record is not None and record.settings.keeps_dead_letters
 
+    def _drops_unroutable(self) -> bool:
+        record = self._router.queue_record()
+        return record is not None and drops_unroutable(self._context.node.metadata.topology, record)
+
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""
         self._submit_open_batch()
@@ -374,8 +378,7 @@ class DeadLetterForwarder:
             return found.messages == left
         offset, arrival = found.offset, Arrival.of_command(found.data, found.command_offset)
         batch, is_moved = self._open_batch, dead_letter.target > 0
-        trace_flags = self._trace_flags_of(dead_letter)
-        move = Move(self._last_number())
+        trace_flags, move = self._trace_flags_of(dead_letter), Move(self._last_number())
         previous: DeadLetterTemplate | None = None
         while number < min(end, stop) and not self._is_full(batch):
             try:
@@ -387,10 +390,7 @@ class DeadLetterForwarder:
                 break
             self._count_work(1 if prepared is previous else 1 + UNLIKE_LETTER_WORK)
             fate, previous = None, prepared
-            if (
-                not route.groups
-                and (fate := self._fate_without_route(record, dead_letter, prepared, number)) is None
-            ):
+            if not route.groups and (fate := self._fate_without_route(dead_letter, prepared, number)) is None:
                 break
             options = (
                 prepared.priority,
@@ -433,7 +433,7 @@ class DeadLetterForwarder:
         return plan
 
     def _fate_without_route(
-        self, record: QueueRecord, dead_letter: DeadLetter, prepared: DeadLetterTemplate, number: int
+        self, dead_letter: DeadLetter, prepared: DeadLetterTemplate, number: int
     ) -> Exit | SetAside | None:
         """None: it is routed again after a read barrier, or left to `_drop_unread`.
 
@@ -441,7 +441,7 @@ class DeadLetterForwarder:
         """
         may_wait = not (dead_letter.target or self._router.is_deleted()) and self._keeps_letters()
         is_droppable = dead_letter.reason in DROPPABLE_REASONS and not prepared.plan.groups
-        is_dropped = is_droppable and drops_unroutable(self._context.node.metadata.topology, record)
+        is_dropped = is_droppable and self._drops_unroutable()
         if may_wait and not is_dropped and prepared.drop_reason is Exit.UNROUTABLE:
             return _UNTIL_ROUTED
         if number > self._synced_through_seq:
@@ -600,7 +600,7 @@ class DeadLetterForwarder:
             return Outcome.ARRIVED
         is_kept = batch.is_moved or self._keeps_letters()
         if answer.missing and answer.missing == len(batch.plan.uids) and not batch.blocked.targets:
-            waits = is_kept and not self._drops_unroutable(batch)
+            waits = is_kept and not (batch.is_droppable and self._drops_unroutable())
             batch.note(batch.first, batch.last, _UNTIL_ROUTED if waits else Exit.UNROUTABLE)
         elif not (answer.refused and is_kept):
             batch.note_refused(
@@ -609,10 +609,6 @@ class DeadLetterForwarder:
         else:
             batch.note_refused(answer.refused, _until_taken(batch, answer))
         return Outcome.ARRIVED
-
-    def _drops_unroutable(self, batch: DeadLetterBatch) -> bool:
-        topology, record = self._context.node.metadata.topology, self._router.queue_record()
-        return batch.is_droppable and record is not None and drops_unroutable(topology, record)
 
     def _takes_back(self, batch: DeadLetterBatch, answer: Answer) -> bool:
         """Note that the queue takes back what the target of a move has refused. False: it is no such case."""

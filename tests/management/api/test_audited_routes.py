@@ -130,7 +130,7 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 98
+QUEUE_COMMANDS_MAX = 100
 """The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
 
 
