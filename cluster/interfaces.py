@@ -232,7 +232,7 @@ class Pipeline(Protocol):
 
 
 class AnyGroup(Protocol):
-    """A group of any kind: replicated, in the memory of this node, or in the memory of another one."""
+    """A group of any kind: replicated, or the transient group of this node or of another one."""
 
     @property
     def pipeline(self) -> Pipeline:

@@ -21,7 +21,7 @@ TRANSIENT_GROUP_BASE = 1 << 16
 
 
 def transient_group_of(node: int) -> GroupId:
-    """The group that lives in the memory of a node. It ends with the node's process."""
+    """The group that lives on one node alone. It ends with the node's process."""
     return GroupId(TRANSIENT_GROUP_BASE + node)
 
 

@@ -80,7 +80,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "the backlog of an exclusive queue holds up its publishers"
+          summary: "the backlog of an exclusive queue grows on the disk"
           description: "`warren status` names the queue and its connection, and says what to do."
 
       # Do not alert on the busy share alone: a loop can be busy with a small part of what it could carry.

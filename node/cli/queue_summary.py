@@ -102,7 +102,7 @@ def _losses(queue: Item) -> Iterator[Line]:
 
 def _placement(queue: Item) -> Iterator[Line]:
     if queue.get("shard") is None:
-        yield "Stored", f"in the memory of {queue.get('leader')}"
+        yield "Stored", f"on {queue.get('leader')} alone, until its connection ends"
         return
     nodes = [name if name in queue["online"] else f"{name} (DOWN)" for name in queue["members"]]
     leader = f"led by {queue['leader']}" if queue["leader"] else "without a leader"

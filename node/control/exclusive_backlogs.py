@@ -106,6 +106,8 @@ class ExclusiveBacklogs(ControlLoop):
     def on_prefetch(self) -> None:
         if self._wait_ends_ms is not None:
             self._review()
+        if self._spilled.size_bytes and not (self._is_disk_behind or self._group.is_mid_apply):
+            self._hollower.resume_after_read()
 
     @override
     def tick(self) -> bool:

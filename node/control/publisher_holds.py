@@ -24,8 +24,7 @@ class PublisherHolds(ControlLoop):
         self._queues = queues
         self._context = context
         self._held = context.router.held
-        self._for_letters: set[int] = set()
-        self._announced: set[int] = set()
+        self._announced: tuple[int, ...] = ()
         self._due_ms = 0
         host.messenger.on(QueueHolds, self._receive)
 
@@ -33,23 +32,22 @@ class PublisherHolds(ControlLoop):
         now_ms, pressure = self._host.clock.now_ms, self._context.pressure
         if now_ms >= self._due_ms:
             self._due_ms = now_ms + RENEW_MS
-            self._for_letters = {
+            uids = {
                 uid
                 for group, machine in self._queues.items()
                 if machine.holding_publishers and self._host.directory[group].leads
                 for uid in machine.holding_publishers
             }
-            if self._announced or self._for_letters:
-                self._announce()
+            if self._announced or uids:
+                self._announce(tuple(sorted(uids)))
             self._held.expire(now_ms)
         if pressure.held_up and pressure.end_holds(self._held, now_ms):
             self._context.moves.ended.fire()
         return bool(self._held or pressure.held_up)
 
-    def _announce(self) -> None:
+    def _announce(self, uids: tuple[int, ...]) -> None:
         node, detector = self._context.node, self._host.health.detector
-        self._announced = self._for_letters
-        uids = tuple(sorted(self._announced))
+        self._announced = uids
         self._follow(node.node_id, uids)
         for peer in self._host.peers:
             # Messages go round a broken link, so a hold must do that too.

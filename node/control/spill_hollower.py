@@ -30,8 +30,9 @@ class SpillHollower:
     def forget(self) -> None:
         """Drop all that it knows, because no entry is spilled any more."""
         self._candidates = Candidates()
-        self._credit_bytes = self._paused_until_ms = 0
-        self._round: Iterator[bool] | None = None
+        self._credit_bytes = self._paused_until_ms = self._step_bytes = 0
+        self._awaits_read = self._has_freed = False
+        self._round: Iterator[bool] | None = None  # it yields whether it awaits a read
 
     def begin_round(self) -> None:
         """Call this about once a second while there are spilled entries."""
@@ -42,14 +43,20 @@ class SpillHollower:
             self._round = self._examine()
 
     def step(self) -> bool:
-        """Do the work of a tick, while no entry is being applied. Returns whether that has freed space."""
-        if self._round is None:
-            return False
-        self._add_credit(hollower.READ_BYTES_PER_TICK)
-        steps, self._round = self._round, None
-        if (has_freed := next(steps, None)) is not None:
-            self._round = steps
-        return bool(has_freed)
+        """Do the work of a tick, while no entry is being applied. Returns whether it has freed space since the last."""
+        if self._round is not None:
+            self._add_credit(hollower.READ_BYTES_PER_TICK)
+            self._step_bytes, self._awaits_read = 0, True
+            self.resume_after_read()
+        has_freed, self._has_freed = self._has_freed, False
+        return has_freed
+
+    def resume_after_read(self) -> None:
+        """Go on with the work of this tick, if a read has interrupted it. Not while an entry is being applied."""
+        if self._round is not None and self._awaits_read:
+            steps, self._round = self._round, None
+            if (awaits_read := next(steps, None)) is not None:
+                self._round, self._awaits_read = steps, awaits_read
 
     def _add_credit(self, size_bytes: int) -> None:
         self._credit_bytes = min(self._credit_bytes + size_bytes, hollower.READ_CREDIT_BYTES_MAX)
@@ -71,29 +78,27 @@ class SpillHollower:
 
     def _hollow_segment(self, census: Census, indexes: list[int]) -> Iterator[bool]:
         replacements: dict[int, Entry] = {}
-        freed_bytes = at = count = 0
+        freed_bytes = at = 0
         while at < len(indexes):
-            if self._credit_bytes <= 0 or count >= hollower.STEP_ENTRIES_MAX:
-                count = 0
+            if self._credit_bytes <= 0 or self._step_bytes >= hollower.STEP_BYTES_MAX:
                 yield False
                 continue
             try:
                 freed_bytes += self._try_entry(census, indexes[at], replacements)
             except ReadPending:
-                yield False
+                yield True
             else:
-                at, count = at + 1, count + 1
+                at += 1
         while freed_bytes >= PAGE_BYTES:
             try:
-                self._spilled.rewrite(self._spilled.segment_of(min(replacements)), replacements)
+                self._spilled.rewrite(self._spilled.segment_of(max(replacements)), replacements)
             except ReadPending:
-                yield False
+                yield True
             else:
                 self._add_credit(2 * hollower.CREDIT_PER_REPLACED_BYTE * freed_bytes)
                 self._paused_until_ms -= freed_bytes // hollower.FREED_BYTES_PER_PAUSE_MS
-                yield True
+                self._has_freed = True
                 return
-        yield False
 
     def _try_entry(self, census: Census, index: int, replacements: dict[int, Entry]) -> int:
         """Add the hollow form of an entry if that is much smaller. Returns the bytes saved. Raises ReadPending."""
@@ -103,6 +108,7 @@ class SpillHollower:
             return 0
         size_bytes = len(entry.data)
         self._credit_bytes -= size_bytes + hollower.ENTRY_COST_BYTES
+        self._step_bytes += max(size_bytes, hollower.STEP_BYTES_MAX // hollower.STEP_ENTRIES_MAX)
         bytes_max = min(size_bytes * hollower.KEPT_PERCENT_MAX // 100, size_bytes - hollower.FREED_BYTES_MIN)
         spans = census.spans(index) if bytes_max > 0 else None
         if not spans or (data := hollowed(entry.data, spans, as_of=index, bytes_max=bytes_max)) is None:

@@ -22,12 +22,13 @@ class SimSpillFile:
         extents: the parts of each. A test may damage them.
         error: set it to let writes fail.
         is_stalled: set it to let writes wait. Call `resume` to end either.
+        has_slow_reads: set it, and what is not cached never comes.
     """
 
     def __init__(self, later: Schedule | None = None) -> None:
         self.extents: dict[int, list[bytes]] = {}
         self.error = ""
-        self.is_stalled = False
+        self.is_stalled = self.has_slow_reads = False
         self.unwritten_bytes = self.written_bytes = 0
         self._later = later
         self._numbers = itertools.count(1)
@@ -77,7 +78,7 @@ class SimSpillFile:
         return b""
 
     def _load(self, extent: int) -> None:
-        if extent in self.extents:
+        if extent in self.extents and not self.has_slow_reads:
             self._is_warm[extent] = True
 
     def free(self, extent: int) -> None:

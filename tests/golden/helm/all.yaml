@@ -1512,7 +1512,7 @@ spec:
       annotations:
         description: '`warren status` names the queue and its connection, and says what
           to do.'
-        summary: the backlog of an exclusive queue holds up its publishers
+        summary: the backlog of an exclusive queue grows on the disk
       expr: max by (job, instance) (warren_alarm{job="shop-warren-nodes", namespace="sales",
         alarm=~"slow_subscriber"}) > 0
       for: 1m

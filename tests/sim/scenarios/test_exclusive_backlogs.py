@@ -322,3 +322,68 @@ def test_alarms_name_the_queue_and_end_with_its_connection() -> None:
         assert "take 1 MiB of this node's disk, and the largest is that of exclusive queue 'slow'" in text
         assert "`warren connections close " in text
         core.frontend.close(slow.conn, "it does not read")
+
+
+def test_queue_can_be_deleted_while_a_get_waits_for_the_disk() -> None:
+    cluster = small_cluster()
+    client = client_of(cluster, 1)
+    declare(cluster, client, "own", exclusive=True)
+    flood(cluster, client, "own")
+    client.amqp.send(2, m.ChannelOpen())
+    step(cluster, client)
+    cluster.spill_files[1].has_slow_reads = True
+    client.amqp.send(1, m.BasicGet(queue="own"))
+    step(cluster, client, 100)
+    client.amqp.send(2, m.QueueDelete(queue="own"))
+    step(cluster, client, 500)
+    assert client.conn in cluster.cores[1].frontend.sessions
+    assert (received(client), context_of(cluster.cores[1]).faults.counts.total()) == ([], 0)
+
+
+def hold_as_release_1_3(cluster: SimCluster, name: str) -> set[int]:
+    """Let node 1 announce a hold for its exclusive queue, until the result is emptied."""
+    core = cluster.cores[1]
+    record = core.metadata.topology.queue("/", name)
+    held = core.queues[record.group].holding_publishers = {record.uid}
+    wait(cluster, 500)
+    return held
+
+
+def test_hold_of_an_older_peer_goes_round_a_broken_link() -> None:
+    cluster = small_cluster(3)
+    subscriber(cluster, "slow")
+    cluster.world.cut(1, 2)
+    cluster.world.cut(2, 1)
+    wait(cluster, 5_000)
+    held, client = hold_as_release_1_3(cluster, "slow"), client_of(cluster, 2)
+    assert flood(cluster, client, "slow") == 0
+    held.clear()
+    wait(cluster, 1_000)
+    assert confirmed(client) == 1
+
+
+def test_queue_that_an_older_peer_holds_gets_no_events_and_its_dead_letters_later() -> None:
+    cluster = small_cluster()
+    slow, client = subscriber(cluster, "slow", "amq.fanout", no_ack=True), client_of(cluster, 1)
+    declare(cluster, client, "source", {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.fanout"})
+    slow.amqp.bind(1, "slow", "amq.rabbitmq.event", "queue.created")
+    step(cluster, slow)
+    held = hold_as_release_1_3(cluster, "slow")
+    assert publish(cluster, client, "source", 3) == [True] * 3
+    declare(cluster, client, "new")
+    assert (received(slow), context_of(cluster.cores[1]).events.sender.dropped) == ([], 1)
+    held.clear()
+    wait(cluster, 5_000)
+    assert len(received(slow)) == 3
+
+
+def test_publishers_that_are_held_up_leave_the_budget_of_the_node_to_others() -> None:
+    cluster = small_cluster()
+    subscriber(cluster, "slow")
+    hold_as_release_1_3(cluster, "slow")
+    for client in [client_of(cluster, 1) for _ in range(8)]:
+        client.amqp.publish(1, "", "slow", 8 * BODY)
+        step(cluster, client, 20)
+    bystander = client_of(cluster, 1)
+    declare(cluster, bystander, "stored")
+    assert flood(cluster, bystander, "stored", 8 * BODY) == FLOOD

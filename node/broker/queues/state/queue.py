@@ -106,7 +106,7 @@ class Queue(CountedByOwner):
     skips_admission: bool = field(init=False)  # no rule of the queue concerns new plain messages
     is_limited: bool = field(init=False)  # the number of messages or of bytes has a limit
     counts_bytes: bool = field(init=False)  # see `Settings.counts_bytes`
-    keeps_acked: bool = field(init=False)  # an exclusive queue never does: its messages are in memory
+    keeps_acked: bool = field(init=False)  # an exclusive queue never does: its messages do not last
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     by_priority: dict[int, Lane] = EMPTY_DICT  # the other lanes
     in_order: Sequence[Lane] = ()  # all lanes, highest priority first

@@ -276,7 +276,7 @@ def show_order_and_fairness(record: QueueRecord, queue_stats: QueueStats | None)
 
 
 def _show_capacity_and_ram(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
-    """Only an exclusive queue keeps its messages in memory."""
+    """Only the messages of an exclusive queue count as in memory, also those that it has spilled."""
     ready, unacked = queue_stats[:2]
     capacity = queue_stats.capacity or 0.0
     ready_in_ram, unacked_in_ram = (ready, unacked) if record.exclusive else (0, 0)
