@@ -444,8 +444,10 @@ def _get_message(  # noqa: C901 - the hot path
             getter.fetch(result)
             yield from channel.wait(session.requests.readable)
         except InternalError as error:
-            channel.fail_to_write(result.slice, error)
-            return None
+            if session.node.knows_queue(record.group, record.uid):
+                channel.fail_to_write(result.slice, error)
+                return None
+            result = None  # the queue was deleted during a wait, and its group will say so
         else:
             if session.context.output_budget.may_send(session) or _may_exceed_output_budget(
                 channel, data, offset

@@ -15,7 +15,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control.memory_guard import HEADROOM_RESERVES
 from node.session.topology import direct_reply
-from tests.amqp_client import Confirmed, Received
+from tests.amqp_client import ChannelGone, Confirmed, Received
 from tests.management.advice import advice_of
 from tests.management.api.simulated import apis_of
 from tests.node.parts import backlogs_of, context_of
@@ -328,16 +328,15 @@ def test_queue_can_be_deleted_while_a_get_waits_for_the_disk() -> None:
     cluster = small_cluster()
     client = client_of(cluster, 1)
     declare(cluster, client, "own", exclusive=True)
+    cluster.spill_files[1].has_slow_reads = True
     flood(cluster, client, "own")
     client.amqp.send(2, m.ChannelOpen())
-    step(cluster, client)
-    cluster.spill_files[1].has_slow_reads = True
     client.amqp.send(1, m.BasicGet(queue="own"))
     step(cluster, client, 100)
     client.amqp.send(2, m.QueueDelete(queue="own"))
     step(cluster, client, 500)
-    assert client.conn in cluster.cores[1].frontend.sessions
-    assert (received(client), context_of(cluster.cores[1]).faults.counts.total()) == ([], 0)
+    closes = [each for each in client.events if isinstance(each, ChannelGone)]
+    assert [(each.channel, each.reply_code) for each in closes] == [(1, 404)]
 
 
 def hold_as_release_1_3(cluster: SimCluster, name: str) -> set[int]:
