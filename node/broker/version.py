@@ -57,6 +57,7 @@ class Behaviour(IntEnum):
     A dead letter that is due again says that it has waited. Only `expired` and `maxlen` letters count for the bound.
     Waiting dead letters can be deleted, moved and redriven one by one.
     Waiting dead letters, and the stored session of a stalled client, can be evicted from a full disk.
+    The processes of a node share the turn to evict.
     """
 
 

@@ -20,17 +20,24 @@ SIZE_INTERVAL_MS = BALANCE_CHECK_MS
 
 
 class Space(NamedTuple):
-    """What this process's queues could fill before the disk alarm, had other programs taken nothing since it was most.
+    """The room of this process, as an eviction judges it.
 
-    `is_disk`: the disk bounds it, which all processes of the node share. Otherwise `store_size_bytes_max` does.
+    Args:
+        size_bytes: what its queues could fill before the disk alarm, when the node had most room.
+        is_disk: the disk bounds it, which all processes of the node share. Otherwise `store_size_bytes_max` does.
+        used_bytes: by its store now, with the dead messages that are not freed yet.
     """
 
     size_bytes: int = 0
     is_disk: bool = True
+    used_bytes: int = 0
 
 
 class BacklogReport(NamedTuple):
-    """What a process whose disk alarm is near could free by evictions: in all, and by that of its largest backlog."""
+    """What a process could free by evictions while its node's disk alarm is near: in all, and by the largest.
+
+    The latter is 0 if the process has room itself, and so would evict nothing.
+    """
 
     size_bytes: int = 0
     largest_bytes: int = 0
@@ -72,14 +79,19 @@ class UsageReports(ControlLoop):
     def disk(self) -> DiskGauges:
         return self._disk
 
-    def sibling_backlogs(self) -> dict[int, BacklogReport]:
-        """The last reports of this node's other processes that are up."""
+    def siblings(self) -> list[int]:
+        """The other processes of this node that are up, and lack space whenever this one's disk does."""
         roster, contacts = self._membership.roster, self._detector.contacts
         own = roster.members.get(self._detector.node)
-        members = roster.processes_of(own.profile.node_name) if own is not None else []
-        return {
-            each.id: self._backlogs.get(each.id, BacklogReport()) for each in members if each.id in contacts
-        }
+        members = roster.processes_of(own.profile.node_name) if own and self._disk.space().is_disk else []
+        return [each.id for each in members if each.id in contacts and each.id in self._backlogs]
+
+    def sibling_backlogs(self) -> dict[int, BacklogReport]:
+        return {node: self._backlogs[node] for node in self.siblings()}
+
+    def least_free_bytes(self) -> int:
+        """Of this process and its siblings. Each store has free pages of its own."""
+        return min([self._disk.free_bytes(), *[self._usage.free.get(node, 0) for node in self.siblings()]])
 
     def start_pass(self) -> None:
         roster = self._membership.roster

@@ -134,7 +134,8 @@ def _space_of(config: Config, store: LmdbStore) -> Space:
     space = store.environment.space
     is_disk = space.reachable_bytes < space.map_bytes
     size_bytes = space.node_bytes_max if is_disk else space.map_bytes
-    return Space(size_bytes - max(config.disk_free_bytes_min, space.low_bytes), is_disk)
+    used_bytes = min(space.reachable_bytes, space.map_bytes) - space.free_bytes
+    return Space(size_bytes - max(config.disk_free_bytes_min, space.low_bytes), is_disk, used_bytes)
 
 
 def _bytes_left_for_move(store: LmdbStore) -> int:

@@ -34,7 +34,7 @@ def _connect(rng: random.Random, ts: int) -> Parts:
         made += mqtt.end_connection(1, *owner, has_will=rng.random() < 0.7, **ending)
         made += take_eviction_turn(1) + mqtt.evict(1, rng.choice((owner[1], 0, 1, 1)), uid)
     elif rng.random() < 0.3:
-        made += mqtt.evict(1, owner[1], uid, is_stalled=True)
+        made += take_eviction_turn(1, 2) + mqtt.evict(1, owner[1], uid, is_stalled=True)
     if rng.random() < 0.4:
         made += _open(rng, connection, vhost, client_id, clean_start=False)
         made += mqtt.attach_session(1, *owner, uid, consumer + 100, window=3)

@@ -1,5 +1,7 @@
 """Backlogs are evicted only if they fill the disk and that averts its alarm, and no more of them than it takes."""
 
+from functools import partial
+
 import pytest
 
 from node.broker.queues.evictions import TURN_MS
@@ -190,6 +192,15 @@ def test_space_that_is_taken_again_before_it_shows_lets_the_next_session_end(fle
     assert survivors(fleet, *"ab") == []
     losses = fleet.cores[1].loops.eviction.losses
     assert (losses.backlogs, losses.messages) == ({"mqtt_session": 2}, {"mqtt_session": 140})
+
+
+def test_space_that_has_come_and_gone_to_a_sibling_lets_the_next_session_end(fleet: Fleet) -> None:
+    leave_backlogs(fleet, a=50, b=40)
+    for used_bytes, expected in ((100_000, "b"), (45_000, "")):
+        space = partial(Space, used_bytes=used_bytes)
+        fleet.cores[1].loops.usage_reports._disk = DiskGauges(free_bytes=lambda: 0, space=space)
+        fleet.wait(REVIEW_MS)
+        assert survivors(fleet, *"ab") == [*expected]
 
 
 @pytest.mark.parametrize(

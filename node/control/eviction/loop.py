@@ -22,6 +22,7 @@ from node.broker.queues.commands.eviction import take_eviction_turn
 from node.broker.queues.evictions import TURN_MS
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.weights import QUEUE_SCAN_COST, weigh, weight_of
+from node.broker.version import Capability
 from node.control.auditor import Auditor
 from node.control.eviction.choice import Candidate, Gains, choose, largest_gain, sample_gains
 from node.control.eviction.kinds import BacklogKind, ExclusiveQueues, Losses, WaitingDeadLetters
@@ -53,15 +54,15 @@ TURN_SHARD: Final = 1
 
 
 class _Baseline(NamedTuple):
-    """The disk before an eviction. Until `until_ms`, what the queues have lost since counts as free: it will come.
+    """The store before an eviction. Until `until_ms`, the bytes that have died since count as free: they will come.
 
     Args:
-        capacity_bytes: the free bytes, and those of all queues.
+        overhead_bytes: what the store has used beside the messages of its queues.
         scales: by shard, the bytes on the disk for each byte of weight. Dead messages would falsify a new measurement.
     """
 
     until_ms: int
-    capacity_bytes: int
+    overhead_bytes: int
     scales: Mapping[int, float]
 
 
@@ -99,9 +100,9 @@ class BacklogEviction(ControlLoop):
 
     @override
     def start_pass(self) -> None:
-        history, now_ms, free_bytes = self._free_bytes, self._node.now_ms(), self._usage.disk.free_bytes()
+        history, now_ms, free_bytes = self._free_bytes, self._node.now_ms(), self._usage.least_free_bytes()
         history.append(free_bytes)
-        if free_bytes >= 0:
+        if self._usage.disk.free_bytes() >= 0:
             self._without_alarm_ms = now_ms
         if self._worker.is_busy or now_ms < self._due_ms:
             return
@@ -124,7 +125,7 @@ class BacklogEviction(ControlLoop):
         node, began_ms = self._node, self._node.now_ms()
         chosen = yield from self._decide(task)
         if any(each.group in self._shards for each in chosen):
-            if (yield from task.ask(TURN_SHARD, take_eviction_turn)):
+            if (yield from task.ask(TURN_SHARD, take_eviction_turn, self._turn_holder())):
                 for shard in sorted({each.group for each in chosen} & self._shards.keys()):
                     yield from task.ask(shard, sync_point)  # a replica that lags may have missed an eviction
                 chosen = yield from self._decide(task)
@@ -139,32 +140,41 @@ class BacklogEviction(ControlLoop):
         else:
             self._due_ms = node.now_ms() + PAUSE_FACTOR * (node.now_ms() - began_ms)
 
+    def _turn_holder(self) -> int:
+        """The processes on one disk share their turns, or the one with the largest backlog could wait for a minute."""
+        siblings = self._usage.siblings()
+        is_shared = siblings and self._node.has_version(TURN_SHARD, Capability.BACKLOG_EVICTION)
+        return min(self._node.node_id, *siblings) if is_shared else 0
+
     def _decide(self, task: Task) -> Generator[None, Any, list[Candidate]]:
         """The backlogs to evict now. A retired cluster takes no more messages, so it needs no space."""
         usage, queues = self._usage, dict(self._queues)
         candidates = yield from in_portions(self._host, task, self._find_candidates(queues))
-        is_needed = self._is_near(usage.disk.free_bytes()) and self._node.metadata.standbys.retirement is None
+        is_needed = (
+            self._is_near(usage.least_free_bytes()) and self._node.metadata.standbys.retirement is None
+        )
         if not (candidates and is_needed):
             usage.own_backlogs = BacklogReport()
             return []
         scales, live_bytes = yield from in_portions(self._host, task, self._weigh_shards(queues))
         free_bytes, space_bytes, now_ms = usage.disk.free_bytes(), self._space_bytes(), self._node.now_ms()
+        overhead_bytes, lacks_room = usage.disk.space().used_bytes - live_bytes, self._is_near(free_bytes)
         if has_baseline := now_ms < self._baseline.until_ms:
-            free_bytes = max(free_bytes, self._baseline.capacity_bytes - live_bytes)
+            free_bytes += max(overhead_bytes - self._baseline.overhead_bytes, 0)
         needed_bytes = 2 * _margin_of(space_bytes) - free_bytes
         enough_bytes = max(needed_bytes, (space_bytes - free_bytes) // 2)
         gains = yield from in_portions(
             self._host, task, self._find_gains(queues, candidates, scales, enough_bytes)
         )
-        own = usage.own_backlogs = BacklogReport(gains.total(), largest_gain(gains))
-        siblings = usage.sibling_backlogs() if usage.disk.space().is_disk else {}
+        own = usage.own_backlogs = BacklogReport(gains.total(), largest_gain(gains) if lacks_room else 0)
+        siblings = usage.sibling_backlogs()
         total_bytes = own.size_bytes + sum([each.size_bytes for each in siblings.values()])
         rival = max([(each.largest_bytes, node) for node, each in siblings.items()], default=(0, 0))
         is_largest = (own.largest_bytes, self._node.node_id) > rival
         if not (self._is_near(free_bytes) and total_bytes >= enough_bytes and is_largest):
             return []
         if not has_baseline:
-            self._baseline = _Baseline(now_ms + TURN_MS, free_bytes + live_bytes, scales)
+            self._baseline = _Baseline(now_ms + TURN_MS, overhead_bytes, scales)
         uids = choose(gains, needed_bytes=needed_bytes, gain_bytes_min=rival[0] // 2)
         return [each for each in candidates if each.uid in uids]
 
@@ -207,9 +217,9 @@ class BacklogEviction(ControlLoop):
     def _weigh_shards(
         self, queues: Mapping[int, QueueMachine]
     ) -> Generator[int, None, tuple[dict[int, float], int]]:
-        """Returns `_Baseline.scales`, and the bytes of all queues. A weight counts neither headers nor unused pages."""
+        """Returns `_Baseline.scales`, and the bytes of their queues. Weights omit headers and unused pages."""
         known = self._baseline.scales if self._node.now_ms() < self._baseline.until_ms else {}
-        scales, live_bytes = {}, float(self._spilled.disk_bytes)
+        scales, live_bytes = {}, 0.0
         for shard in sorted(queues.keys() & self._shards.keys()):
             weights = yield from weigh(queues[shard], int)
             stored_bytes = min(self._usage.disk.stored_bytes(shard), weights.bytes_max)

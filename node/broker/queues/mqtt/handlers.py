@@ -177,10 +177,12 @@ def expire_queue(state: MqttState, _meta: ApplyContext, data: bytes, body: int, 
 
 
 def take_eviction_turn(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    request_id = decode_u64(data, body, end)
-    has_turn = state.engine.version >= Behaviour.RELEASE_1_3 and state.evictions.take_turn(
-        meta.origin, meta.ts
-    )
+    version = state.engine.version
+    if version >= Behaviour.RELEASE_1_4 and end - body == U64_PAIR.size:
+        request_id, holder = decode_u64_pair(data, body, end)
+    else:
+        request_id, holder = decode_u64(data, body, end), meta.origin
+    has_turn = version >= Behaviour.RELEASE_1_3 and state.evictions.take_turn(holder, meta.ts)
     state.engine.effects.reply(meta, request_id, int(has_turn))
 
 

@@ -40,3 +40,9 @@ def test_one_node_at_a_time_has_the_turn() -> None:
     assert [shard.ask(take_eviction_turn(1), node) for node in (2, 1, 2)] == [1, 0, 1]
     shard.wait(TURN_MS)
     assert [shard.ask(take_eviction_turn(1), node) for node in (1, 2)] == [1, 0]
+
+
+def test_processes_of_one_node_share_its_turn() -> None:
+    shard = Shard()
+    asked = [(1, 1), (2, 1), (2, 2)]
+    assert [shard.ask(take_eviction_turn(1, holder), node) for node, holder in asked] == [1, 1, 0]
