@@ -97,7 +97,7 @@ class Client:
         elif running := self.run.cluster.running():
             self.connection, self.answers = Connection(self, self.rng.choice(running)), 0
             self.run.world.note(f"n{self.connection.node}", "connect", str(self), self.connection.conn)
-            self.connection.driver.connect(Login("guest", "guest", VHOST, self.name))
+            self.connection.driver.connect(Login("guest", "guest", VHOST, self.login_name()))
         else:
             return
         self.connection.flush()
@@ -111,6 +111,10 @@ class Client:
         elif event != Notice("connection.blocked"):
             self.run.world.note("-", "refused", str(self), event.code)
             self.connection.drop()
+
+    def login_name(self) -> str:
+        """That of its new connection."""
+        return self.name
 
     def act(self) -> None:
         """It is time to do something, and it is connected."""
@@ -141,6 +145,11 @@ class Publisher(Client):
     @property
     def is_done(self) -> bool:
         return len(self.confirmed_ms) >= self.confirms_max and not (self.is_connected and self._awaited)
+
+    @override
+    def login_name(self) -> str:
+        """A new driver begins its packet ids anew, which an old MQTT session would take for repeats at QoS 2."""
+        return f"{self.name}{self.connection.conn}"
 
     @override
     def act(self) -> None:
