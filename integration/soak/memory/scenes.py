@@ -29,7 +29,6 @@ SURGE_S = 120
 HELD_S = 15
 """Publishers that get no confirm for so long are taken to be held up."""
 BACKLOG_S_MAX = 120
-UNHELD_BYTES_MIN = LIMIT_BYTES // 4
 OVERFILL_STEP_BYTES = 256 * MIB
 """A node counts the free pages of its store as space. So another file grows by such steps, until the alarms begin."""
 DISK_CHECK_S = 6
@@ -101,8 +100,7 @@ class Scene:
             return sum(crowd.confirmed_bytes for _, crowd in pairs)
 
         async def let_read() -> None:
-            for reader, crowd in pairs:
-                await crowd.stop()
+            for reader, _ in pairs:
                 reader.peer.resume()
 
         async def close_readers() -> None:
@@ -119,9 +117,7 @@ class Scene:
         )
         self._stage.note(f"{confirmed_bytes() // MIB} MiB were confirmed to their publishers")
         for _, crowd in pairs:
-            # Its reader was closed, or reads from the disk. It would only take the processor from the operator.
-            if crowd.confirmed_bytes > UNHELD_BYTES_MIN:
-                await crowd.stop()
+            await crowd.stop()  # nothing holds it up, so it would fill the disk while the operator works
         closing = (
             "the connections that do not read",
             "are blocked or do not read",
