@@ -28,7 +28,8 @@ class Presence:
 
     def __init__(self, descriptor: int | None, *, is_first: bool) -> None:
         file = None if descriptor is None else os.dup(descriptor)  # an exec closes it, which ends the lock
-        self._own, self._watched = (file, None) if is_first else (None, file)
+        self._own = file if is_first else None
+        self._watched = None if is_first else file
 
     # -- the first process -----------------------------------------------------------------------------
 
