@@ -17,6 +17,8 @@ from integration.backup.commands import api_url
 from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import BLOCK_BYTES, store_of
 from integration.helpers.relayed_mode import not_relayed
+from integration.mqtt.cluster import MqttCluster
+from integration.mqtt.device import Device
 from integration.nothing_lost import connected
 from node.cli.main import main
 
@@ -113,6 +115,26 @@ def test_full_disk_gets_unused_space_back_and_its_node_survives_the_next_time(
             publish(node, 130)
         assert node.stop() == 0
         assert "Traceback" not in node.log()
+
+
+@pytest.mark.long
+@not_relayed("it fills the disk under the replicas on the client's own node")
+def test_eviction_in_one_process_ends_the_alarm_of_the_other(tmp_path: Path, small_disk: Path) -> None:
+    """The session is in one store. The other has no free pages, so it needs the space from the file system."""
+    subprocess.run(["mount", "-o", "remount,size=800m", str(small_disk)], check=True)
+    settings = {"shards": 2, "processes": 2, "cluster_port_step": 5, "disk_free_bytes_min": "200MiB"}
+    cluster = MqttCluster(tmp_path / "cluster", settings, nodes=1, is_relayed=False)
+    (node,) = cluster.nodes
+    (node.home / "data").symlink_to(small_disk)
+    with cluster:
+        with Device(node, "camera", is_persistent=True) as camera:
+            camera.subscribe("camera")
+        with Device(node) as publisher:
+            for _ in range(800):  # more than the disk holds
+                publisher.publish("camera", BODY)
+        assert wait_for(lambda: shutil.disk_usage(small_disk).free > 200 << 20, ANSWER_S_MAX), node.log()
+        with Device(node, "camera", is_persistent=True) as camera:
+            assert not camera.is_session_present
 
 
 @pytest.mark.long
