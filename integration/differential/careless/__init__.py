@@ -1,0 +1,1 @@
+"""Careless applications beside a careful one, on Warren and on RabbitMQ."""
