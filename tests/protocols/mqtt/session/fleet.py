@@ -7,6 +7,7 @@ from typing import Any
 from cluster.types import METADATA_GROUP
 from node.protocols.mqtt.options import MqttOptions
 from tests.amqp_client import ClientEvent
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet
 from tests.sim.cluster import SimClient, SimCluster, SimMqttClient
@@ -129,7 +130,7 @@ class Fleet:
 
     def set_budget(self, size_bytes: int) -> None:
         """That of the backlogs of clean sessions, on the first node."""
-        context = self.cores[1].frontend.context
+        context = context_of(self.cores[1])
         context.options = replace(context.options, budget_bytes_max=size_bytes)
 
     def withhold_metadata(self, node: int, ms: int) -> None:

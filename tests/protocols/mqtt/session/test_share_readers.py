@@ -1,5 +1,6 @@
 """What a member of a shared subscription may not read neither blocks it nor is lost for the others."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -7,7 +8,9 @@ import pytest
 from node.broker.topics.subscriptions import share_queue_name
 from node.broker.version import Behaviour
 from node.protocols.mqtt.session.delivery import share_consumer, withheld
+from node.session.access.token_scopes import Identity, read_scopes
 from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.protocols.mqtt.session.permissions import add_user, topics
@@ -103,6 +106,27 @@ def test_many_messages_for_an_absent_member_block_nobody(fleet: Fleet) -> None:
     join(fleet.persistent("vault", node=2)).drop()
     publish(fleet, *KEYS, "cars/1/speed")
     assert (topics(narrow), come_back(fleet, "vault")) == (["cars/1/speed"], sorted(KEYS))
+
+
+@pytest.mark.parametrize(("is_away", "expected"), [(False, []), (True, sorted(KEYS))])
+def test_token_counts_only_while_its_member_is_connected(
+    fleet: Fleet, is_away: bool, expected: list[str]
+) -> None:
+    def log_in(sim: Any, core: Any, login: Any) -> None:
+        grant = read_scopes(["configure:*/*", "write:*/*/*", f"read:*/*/{readable}"], "", 1 << 50)
+        core.frontend.login_result(login.conn, Identity(login.user, grant if login.user == "vault" else None))
+        fleet.world.wake(sim)
+
+    for context in map(context_of, fleet.cores.values()):
+        context.options = replace(context.options, takes_tokens=True)
+    fleet.cluster._login, readable = log_in, "cars.%23"
+    worker(fleet)
+    vault = join(fleet.persistent("vault", node=2, user="vault", password="p"))
+    if is_away:
+        vault.drop()
+    publish(fleet, *KEYS)
+    readable = "*"
+    assert (topics(vault), come_back(fleet, "vault", user="vault", password="p")) == ([], expected)
 
 
 def test_what_was_handed_over_goes_back_if_the_member_may_no_longer_read_it(fleet: Fleet) -> None:
