@@ -448,10 +448,7 @@ class ClientConsumer:
                 consumers.due[self] = None
             return False
         if not consumers.output_budget.may_send(session) and not (portion := self._overdraft(session)):
-            session.stalled[self.id] = self
-            may_get_overdraft = not session.unread_bytes
-            if limits.slow_start is not None:
-                self._widen(session, could_send=may_get_overdraft and (shared is None or shared.credit > 0))
+            self._await_output_budget(session, shared)
             return False
         credit = (
             limits.unacked_max - limits.unacked if shared is None else limits.credit(shared.credit, count_max)
@@ -479,16 +476,13 @@ class ClientConsumer:
                     buffer.put_back(part)
                 continue
             except RepairPending:
-                buffer.put_back(piece)
-                consumers.awaiting[self.id] = self
-                consumers.node.fetch_records(self.group, buffer.peek(max(credit, FETCH_COUNT_MIN)))
+                self._await_entry(piece, credit)
                 credit = 0
                 break
             except Exception as error:  # noqa: BLE001 - it is this client's fault, whoever has called
                 consumers.faults.contain(session, error)
                 return False
-            count, has_sent = piece.count, True
-            credit -= count
+            count, has_sent, credit = piece.count, True, credit - piece.count
             limits.unacked += count
             if self.id in consumers.notes.by_holder:
                 consumers.notes.sent(session, self.id, self.tag, piece)
@@ -540,6 +534,19 @@ class ClientConsumer:
             return 1  # the write raises it again, and `flush` deals with it
         sizes = consumers.locator.sizes(self.group, piece)
         return consumers.output_budget.portion(session, sizes, holds_nothing=holds_nothing)
+
+    def _await_output_budget(self, session: ClientConnection, shared: SharedCredit | None) -> None:
+        """Go on when the budget allows it. A client that has read everything needs messages for its overdraft."""
+        session.stalled[self.id] = self
+        if self.limits.slow_start is not None:
+            has_credit = shared is None or shared.credit > 0
+            self._widen(session, could_send=has_credit and not session.unread_bytes)
+
+    def _await_entry(self, piece: Slice, credit: int) -> None:
+        """Put back a slice that cannot be read yet, and go on when it has been fetched, or with the next tick."""
+        self.read_ahead.put_back(piece)
+        self._consumers.awaiting[self.id] = self
+        self._consumers.node.fetch_records(self.group, self.read_ahead.peek(max(credit, FETCH_COUNT_MIN)))
 
     def _stall(self, session: ClientConnection) -> None:
         """Go on in the next turn, or when the socket has room again."""
