@@ -469,6 +469,28 @@ def test_prefetch_counts_on(scenario: Scenario) -> Steps:
 
 
 @across_leaders
+def test_unsent_messages_stay_in_their_queue(scenario: Scenario) -> Steps:
+    """What has waited for a busy consumer is ready again. It comes afterwards, in order and as a first delivery."""
+    for name in ("unsent.busy", "unsent"):
+        declare(scenario.first, name)
+    reader = Consumer(scenario.kept, "unsent.busy", prefetch=1, global_qos=True)
+    send(scenario.first, "unsent.busy", "job")
+    assert reader.wait(1) == [b"job"]
+    got: list[tuple[bytes, bool]] = []
+    reader.channel.basic_consume(
+        "unsent", lambda _, method, __, body: got.append((body, method.redelivered)), auto_ack=True
+    )
+    send(scenario.first, "unsent", "1", "2", "3")
+    assert wait_for(
+        lambda: scenario.first.queue_declare("unsent", passive=True).method.message_count == 3, ANSWER_S_MAX
+    )
+    yield
+    reader.channel.basic_ack(1)
+    wait_for(lambda: len(got) == 3, ANSWER_S_MAX)
+    assert got == [(b"1", False), (b"2", False), (b"3", False)]
+
+
+@across_leaders
 def test_one_consumer_stays_active(scenario: Scenario) -> Steps:
     """The one that was served is served on; the other one when it leaves."""
     declare(scenario.first, "single", single_active_consumer=True)

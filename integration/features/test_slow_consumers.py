@@ -79,3 +79,23 @@ def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
 def test_stuck_worker_comes_first(cluster: Cluster) -> None:
     with _workers(cluster, "long", {name: name for name in JOBS_S}) as rows:
         assert (next(iter(rows)), rows["stuck"]["state_reason"]) == ("stuck", "no_acks")
+
+
+@pytest.mark.parametrize("auto_ack", [False, True])
+def test_length_limit_holds_for_a_consumer_that_stops_reading(cluster: Cluster, auto_ack: bool) -> None:
+    """It then gets what its socket has taken, and the latest messages."""
+    queue, count, got = f"paused.{auto_ack}", 60, list[int]()
+    with (
+        pika.BlockingConnection(pika.URLParameters(cluster.nodes[0].url)) as publishing,
+        pika.BlockingConnection(pika.URLParameters(cluster.nodes[1].url)) as paused,
+    ):
+        channel = publishing.channel()
+        channel.queue_declare(queue, durable=True, arguments={"x-max-length": 3})
+        channel.confirm_delivery()
+        paused.channel().basic_consume(queue, lambda *delivery: got.append(delivery[3][0]), auto_ack=auto_ack)
+        for number in range(count):
+            channel.basic_publish("", queue, bytes([number]) * 500_000)
+        assert wait_for(lambda: channel.queue_declare(queue, passive=True).method.message_count == 3, 30)
+        assert wait_for(lambda: paused.process_data_events(0.1) or count - 1 in got, 30)
+        channel.queue_delete(queue)
+    assert (got, len(got) < count // 2) == ([*range(len(got) - 3), count - 3, count - 2, count - 1], True)
