@@ -66,9 +66,8 @@ class CarelessClients(Part):
             (exclusive_backlogs, "SHARE_BYTES_MAX", rng.choice((2, 6)) * BODY_BYTES),
             (read_ahead, "UNSENT_MS_MAX", unsent_ms),
         ]
-        self._late_ms_max = (
-            LAG_MS_MAX + unsent_ms + 2 * TICK_MS
-        )  # from its TTL to the last chance of a delivery
+        # From the end of a message's TTL to the last moment at which its delivery may begin.
+        self._late_ms_max = LAG_MS_MAX + unsent_ms + 2 * TICK_MS
 
     @override
     @contextmanager
