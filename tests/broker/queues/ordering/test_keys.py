@@ -4,16 +4,18 @@ from zlib import crc32
 
 import pytest
 
+from cluster.replication.version import FLOOR
 from node.broker.metadata.declare_checks import check_queue_arguments
 from node.broker.metadata.policies.definition import version_of_definition
 from node.broker.queues.commands.hollow import hollowed
 from node.broker.queues.ordering.keys import read_all_hashes, read_keys
-from node.broker.version import Behaviour
+from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.message.field_types import Byte, Long, UnsignedByte
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.driver import enqueue
+from tests.compatibility.new_arguments import pretend_is_new
 
 
 @pytest.mark.parametrize(
@@ -74,6 +76,7 @@ def test_wrong_argument_is_refused_from_the_version_that_knows_it(arguments):
         check_queue_arguments("/", "q", arguments, durable=True, exclusive=False)
 
 
-def test_policy_needs_the_version_of_its_newest_key():
-    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) is Behaviour.RELEASE_1_2
-    assert version_of_definition({"max-length": 5, "dedup-by": "id"}) is Behaviour.RELEASE_1_3
+def test_policy_needs_the_version_of_its_newest_key(monkeypatch):
+    pretend_is_new(monkeypatch, "x-dedup-by")
+    assert version_of_definition({"max-length": 5, "ha-mode": "all"}) == FLOOR
+    assert version_of_definition({"max-length": 5, "dedup-by": "id"}) is NEWEST
