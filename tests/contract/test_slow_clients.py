@@ -10,7 +10,7 @@ from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.driver import Dialect, Message
 from tests.contract.drivers import main_dialects
 from tests.contract.fixtures import subscriber_under
-from tests.node.parts import session_options_of
+from tests.node.parts import backlogs_of, session_options_of
 
 pytestmark = pytest.mark.rotates("dialect", 2)
 
@@ -179,14 +179,15 @@ def test_heartbeat_that_the_node_has_not_read_yet_is_not_missed(broker: Broker) 
     assert not client.is_open
 
 
-def test_backlog_in_memory_holds_up_only_its_publishers_until_its_subscriber_leaves(broker: Broker) -> None:
+def test_backlog_of_an_exclusive_queue_holds_up_no_publisher_and_comes_back_whole(broker: Broker) -> None:
     broker.require_topics()
     broker.cores[1].memory_reports.report(8 * MIB, MIB)
     exclusive = next(each for each in main_dialects() if each.protocol == "amqp10")
-    stalled, publisher, bystander = broker.subscriber(dialect=exclusive), broker.client(), broker.client()
-    broker.subscriber("u")
-    outcomes = (publisher.publish(body=LARGE) for _ in range(20))
-    assert (WAITING in outcomes, bystander.publish("u")) == (True, DONE)
-    stalled.hang_up()
-    broker.wait(1_000)
-    assert publisher.outcome is DONE
+    stalled, publisher = broker.subscriber(dialect=exclusive), broker.client()
+    stalled.link.set_reading(is_reading=False)
+    bodies = [bytes([number]) + LARGE for number in range(20)]
+    assert {publisher.publish(body=body) for body in bodies} == {DONE}
+    assert backlogs_of(broker.cores[1]).disk_bytes > 0
+    stalled.link.set_reading(is_reading=True)
+    broker.wait_until(lambda: len(stalled.messages) == len(bodies))
+    assert stalled.bodies == bodies
