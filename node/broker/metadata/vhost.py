@@ -53,14 +53,15 @@ class RoutesVersion:
     Attributes:
         topology_change_count: how many of these changes have only added or removed a binding, a queue or an exchange.
         on_opening: each gets a vhost and one of its exchanges, which may now lead more messages to queues that are not
-            temporary. None in place of the exchange: any may. They are called during `apply`, so they only take note.
+            exclusive, and whether these are all temporary. None in place of the exchange: any may. They are called
+            during `apply`, so they only take note.
     """
 
     __slots__ = ("on_opening", "topology_change_count", "value")
 
     def __init__(self) -> None:
         self.value = self.topology_change_count = 0
-        self.on_opening: list[Callable[[str, str | None], None]] = []
+        self.on_opening: list[Callable[[str, str | None, bool], None]] = []
 
     def increment(self) -> None:
         self.value += 1
@@ -226,10 +227,11 @@ class Vhost:
             source.links[destination] = source.links.get(destination, 0) + 1
         self._rows.put(RowKind.BINDING, uid, binding)
         self._invalidate(source)
-        if self._routes_version.on_opening and (
-            isinstance(destination, ExchangeNode) or not destination.record.is_temporary
-        ):
-            self._report_opening(source.record.name)
+        if self._routes_version.on_opening:
+            if isinstance(destination, ExchangeNode):
+                self._report_opening(source.record.name)
+            elif not destination.record.exclusive:
+                self._report_opening(source.record.name, is_temporary=destination.record.is_temporary)
         return True
 
     def unbind(self, binding: Binding) -> Steps[None]:
@@ -432,9 +434,9 @@ class Vhost:
             node.routes.clear()
             del self._exchanges_with_cache[node]
 
-    def _report_opening(self, exchange: str | None) -> None:
+    def _report_opening(self, exchange: str | None, *, is_temporary: bool = False) -> None:
         for on_opening in self._routes_version.on_opening:
-            on_opening(self.name, exchange)
+            on_opening(self.name, exchange, is_temporary)
 
     def clear_route_cache(self) -> None:
         for node in self._exchanges_with_cache:

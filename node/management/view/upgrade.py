@@ -9,7 +9,7 @@ from node.management.interfaces import UpgradeStatus
 
 CURES: Final[tuple[str, ...]] = (
     "A job that always outlasts the consumer timeout reaches its delivery limit.",
-    "Dead letters that have waited never go to a temporary queue, and failed ones push out no expired ones.",
+    "A temporary queue that only watches takes no waiting dead letters, and failed ones push out no expired ones.",
     "Waiting dead letters can be browsed, dumped, moved, redriven and removed.",
     "A shared MQTT subscription drops what none of its members may read, and such messages block no member.",
     "Waiting dead letters and stalled MQTT clients cannot fill the disk.",

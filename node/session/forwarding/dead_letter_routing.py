@@ -193,8 +193,9 @@ class DeadLetterRouter:
         if is_event_exchange(record.vhost, exchange):
             plan = NOWHERE
         elif dead_letter.has_waited:
-            lasting = filter(self._lasts, router.receivers(record.vhost, exchange, keys, view).queues)
-            plan = router.plan_to(router.node_plans(record.vhost), list(filter(accepts, lasting)))
+            matched = router.receivers(record.vhost, exchange, keys, view).queues
+            targets = [each for each in matched if self._takes_waited(record, each) and accepts(each)]
+            plan = router.plan_to(router.node_plans(record.vhost), targets)
         else:
             plan = router.plan(router.node_plans(record.vhost), exchange, keys, view, accepts=accepts)
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
@@ -219,9 +220,17 @@ class DeadLetterRouter:
             is_dead_end=is_dead_end,
         )
 
-    def _lasts(self, queue: QueueRecord) -> bool:
-        """Whether a queue may get letters that have waited. A subscription to topics gets nothing from its past."""
-        return not queue.is_temporary and self._context.node.metadata.subscribers.queue(queue.uid) is None
+    def _takes_waited(self, source: QueueRecord, queue: QueueRecord) -> bool:
+        """Whether a queue may get letters that have waited. A subscription to topics gets nothing from its past.
+
+        With `at-least-once`, publishers wait for these letters. So of the temporary queues, it leaves out only
+        an exclusive one that a binding leads to.
+        """
+        if self._context.node.metadata.subscribers.queue(queue.uid) is not None:
+            return False
+        if source.settings.keeps_every_dead_letter:
+            return not (queue.exclusive and source.settings.dead_letter_exchange)
+        return not queue.is_temporary
 
     def plan_to(self, queue: QueueRecord) -> RoutePlan:
         router = self._context.router

@@ -5,7 +5,7 @@ Waiting costs nothing: a queue is looked at only when its letters change, or an 
 
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
-from itertools import takewhile
+from itertools import product, takewhile
 from typing import Any, Final
 
 from node.broker.metadata.records import QueueRecord
@@ -28,6 +28,8 @@ An exchange is declared before its bindings. Without this time, no letter that h
 type Place = tuple[str] | tuple[str, str | None] | tuple[str, str, str]
 """Where a change can give letters a route: the settings of a vhost, an exchange in it, or a key of that exchange."""
 _ANY_EXCHANGE: Final = None
+type Interest = tuple[Place, bool]
+"""A place, and whether its ways to temporary queues matter too, as they do with `at-least-once`."""
 
 
 class RouteWatch:
@@ -54,9 +56,9 @@ class RouteWatch:
         self._topology = context.node.metadata.topology
         self._seen_change = 0  # of those in `listed`
         self._samples: dict[int, RouteSamples] = {}
-        self._places: dict[int, list[Place]] = {}
-        self._uids_by_place: dict[Place, dict[int, None]] = {}
-        self._changed_places: dict[Place, None] = {}
+        self._places: dict[int, list[Interest]] = {}
+        self._uids_by_place: dict[Interest, dict[int, None]] = {}
+        self._changed_places: dict[Interest, None] = {}
         self._due: dict[int, None] = {}  # the queues to look at
         self._grace_ends_ms: dict[int, int] = {}  # by uid, ascending
 
@@ -94,23 +96,24 @@ class RouteWatch:
             topology.on_put.remove(self._on_queue)
             topology.on_drop.remove(self._on_deletion)
 
-    def _on_opening(self, vhost: str, exchange: str | None) -> None:
+    def _on_opening(self, vhost: str, exchange: str | None, is_temporary: bool) -> None:
         if exchange is None:
             self._note_changes((vhost,))
         else:
-            self._note_changes((vhost, exchange), (vhost, _ANY_EXCHANGE))
+            self._note_changes((vhost, exchange), (vhost, _ANY_EXCHANGE), is_temporary=is_temporary)
 
     def _on_queue(self, queue: QueueRecord) -> None:
         """The default exchange leads to each queue by its name."""
-        if not queue.is_temporary:
-            self._note_changes((queue.vhost, "", queue.name), (queue.vhost, ""), (queue.vhost, _ANY_EXCHANGE))
+        places = (queue.vhost, "", queue.name), (queue.vhost, ""), (queue.vhost, _ANY_EXCHANGE)
+        self._note_changes(*places, is_temporary=queue.is_temporary)
 
     def _on_deletion(self, uid: int) -> None:
         if uid in self._listed:
             self._due[uid] = None
 
-    def _note_changes(self, *places: Place) -> None:
-        self._changed_places |= {place: None for place in places if place in self._uids_by_place}
+    def _note_changes(self, *places: Place, is_temporary: bool = False) -> None:
+        interests = product(places, (True,) if is_temporary else (True, False))
+        self._changed_places |= {each: None for each in interests if each in self._uids_by_place}
 
     @property
     def _has_stale_queues(self) -> bool:
@@ -162,7 +165,8 @@ class RouteWatch:
                 self._forget(uid)
                 self._due[uid], has_released = None, True
             else:
-                self._watch(uid, self._places_of(record))
+                keeps_all = record.settings.keeps_every_dead_letter
+                self._watch(uid, [(place, keeps_all) for place in self._places_of(record)])
                 if prospect is Prospect.UNKNOWN:
                     self._due[uid] = None
                 else:
@@ -177,7 +181,7 @@ class RouteWatch:
             return [(vhost,), (vhost, _ANY_EXCHANGE)]
         return [(vhost,), *[(vhost, name) if name or key is None else (vhost, "", key) for name in names]]
 
-    def _watch(self, uid: int, places: list[Place]) -> None:
+    def _watch(self, uid: int, places: list[Interest]) -> None:
         """Replace the places whose changes concern a queue."""
         for place in self._places.pop(uid, ()):
             del self._uids_by_place[place][uid]

@@ -188,6 +188,25 @@ def test_temporary_queue_gets_only_what_dies_while_it_is_bound(kind: str) -> Non
     assert scene.take("watcher") == [b"new"]
 
 
+@pytest.mark.parametrize("kind", TEMPORARY)
+def test_at_least_once_goes_to_the_temporary_queue_that_it_names(kind: str) -> None:
+    scene = Scene(dead_letter_exchange="", dead_letter_routing_key=FAR, dead_letter_strategy="at-least-once")
+    scene.reject("key", b"job")
+    scene.broker.tick(100)
+    scene.client.call(m.QueueDeclare(queue=FAR, **TEMPORARY[kind]), m.QueueDeclareOk)
+    assert scene.drain(FAR) == [b"job"]
+
+
+@pytest.mark.parametrize("kind", ["auto-delete", "expiring"])
+def test_at_least_once_goes_to_a_bound_temporary_queue_unless_it_is_exclusive(kind: str) -> None:
+    scene = Scene(dead_letter_strategy="at-least-once")
+    scene.reject(FAR, b"job")
+    _watch(scene, FAR)
+    scene.broker.tick(100)
+    _watch(scene, FAR, kind, name=FAR)
+    assert (scene.drain(FAR), scene.take("watcher")) == ([b"job"], [])
+
+
 def test_queue_that_is_not_durable_lasts() -> None:
     scene = Scene(dead_letter_exchange="")
     scene.reject(FAR, b"job")
@@ -288,8 +307,9 @@ def test_waiting_costs_nothing_until_the_exchange_changes(
     scene.broker.tick(100)
     looks, look = [], RouteSamples.look
     monkeypatch.setattr(RouteSamples, "look", lambda *given: looks.append(1) or look(*given))
-    _watch(scene, FAR)
-    scene.client.call(m.QueueDelete(queue="watcher"), m.QueueDeleteOk)
+    for kind in TEMPORARY:
+        _watch(scene, FAR, kind)
+        scene.client.call(m.QueueDelete(queue="watcher"), m.QueueDeleteOk)
     scene.declare(NEAR)
     _declare_exchange(scene, "other", "fanout")
     scene.client.call(m.QueueBind(queue=NEAR, exchange="other"), m.QueueBindOk)
