@@ -29,7 +29,7 @@ class Result(NamedTuple):
 
 
 class Scene:
-    """`jobs` has the given kind, and dead-letters to `dead`, but only by `ROUTED_KEY`. `other` may have a length limit."""
+    """`jobs` has the given kind, and dead-letters to `dead` only by `ROUTED_KEY`. `other` may have a length limit."""
 
     def __init__(self, cluster, balancer, capture, seed, kind):
         self.cluster, self.balancer, self._capture = cluster, balancer, capture
