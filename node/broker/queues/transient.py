@@ -6,7 +6,6 @@ group of the probing node.
 """
 
 import struct
-from collections.abc import Callable
 from itertools import chain
 
 from cluster.replication.state_machine import ApplyContext, RemoteReply
@@ -16,11 +15,7 @@ from node.broker.queues.commands.framing import U64, decode_head, decode_u64_pai
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state import packed
 from node.broker.queues.state.inbox import Inbox
-from node.broker.queues.state.runs import LOG_INDEX
-
-SAMPLED_BLOCKS_MAX = 4
 
 _REFUSAL_LAYOUT = struct.Struct(">IIQ?7x")
 
@@ -99,23 +94,6 @@ class TransientQueueMachine(QueueMachine):
             return None
         (consumer,) = queue.consumers.by_key.values()
         return (consumer.key[1], consumer.next_id) if consumer.no_ack and consumer.has_credit else None
-
-    def message_counts(self) -> dict[int, int]:
-        """By uid, for the queues that have messages, wherever these wait."""
-        return {
-            uid: count
-            for uid, queue in self._engine.stored.items()
-            if (count := queue.held_count + queue.outbox.message_count)
-        }
-
-    def kept_bytes(self, uid: int, entry_bytes: Callable[[set[int]], int]) -> int:
-        """About the size of the entries that a queue needs. Of its packed runs, it reads only a sample."""
-        queue = self._engine.stored[uid]
-        blocks = list(queue.blocks())
-        sample = blocks[:: -(len(blocks) // SAMPLED_BLOCKS_MAX + 1)]
-        of_sample = {index for block in sample for index, _ in packed.counts_by_log_index(block)}
-        of_runs = {run[LOG_INDEX] for run in queue.unpacked_runs()} - of_sample
-        return entry_bytes(of_sample) * len(blocks) // max(len(sample), 1) + entry_bytes(of_runs)
 
     def _apply_probe(self, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
         request_id, uid = decode_u64_pair(data, body, end)
