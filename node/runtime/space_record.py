@@ -37,10 +37,12 @@ class SpaceRecord:
         space, file = self._space, self._store / SPACE_FILE
         if not self._due_ms:
             with suppress(OSError, ValueError, KeyError):
-                space.node_bytes_max = self._saved_bytes = checked_json.decode(file.read_bytes())["bytes"]
+                self._saved_bytes = checked_json.decode(file.read_bytes())["bytes"]
+            # The data may have moved to a smaller disk. Later, a size falls because others fill a pool, as in ZFS.
+            space.node_bytes_max = min(self._saved_bytes, space.disk_bytes)
         self._due_ms = now_ms + UPDATE_MS
         with suppress(OSError):
-            space.node_bytes_max = min(max(space.node_bytes_max, self._measure()), space.disk_bytes)
+            space.node_bytes_max = max(space.node_bytes_max, min(self._measure(), space.disk_bytes))
             if space.node_bytes_max > self._saved_bytes + self._saved_bytes // SAVE_DIVISOR:
                 write_file(file, checked_json.encode({"bytes": space.node_bytes_max}))
                 self._saved_bytes = space.node_bytes_max
