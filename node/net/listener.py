@@ -320,13 +320,16 @@ class Listener:
         return self._frontend.answer_ping(conn, data)
 
     def unread(self, client: ClientSocket, size_bytes: int) -> None:
-        """Report the size of a client's write buffer. 0: the client is not behind."""
+        """Report the size of a client's write buffer. 0: the client is not behind.
+
+        A client that is behind gets no deliveries: in its write buffer they would escape the rules of their queue.
+        """
         if size_bytes:
             self._slow_readers[client.conn] = client
         else:
             self._slow_readers.pop(client.conn, None)
         pinned_bytes = client.pinned_bytes if size_bytes else 0
-        self._frontend.unread(client.conn, size_bytes, pinned_bytes, is_full=client.is_full)
+        self._frontend.unread(client.conn, size_bytes, pinned_bytes, is_full=client.is_full or size_bytes > 0)
         self.schedule_turn()
 
     def shed(self, client: ClientSocket, reason: str) -> None:

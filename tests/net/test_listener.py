@@ -149,9 +149,10 @@ async def _slow_readers_are_reported() -> None:
     server.listener.poll()
     assert WRITE_HIGH_WATER_BYTES < reported[-1] < size
     assert reported[-1] + server.frontend.pinned_bytes == size
+    assert server.frontend.is_full
     assert len(await reader.readexactly(size)) == size
     await server.until(lambda: reported[-1] == 0)
-    assert server.frontend.pinned_bytes == 0
+    assert (server.frontend.pinned_bytes, server.frontend.is_full) == (0, False)
     writer.close()
     await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
     server.listener.close()
