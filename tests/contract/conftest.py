@@ -30,13 +30,16 @@ def dialect(request: pytest.FixtureRequest) -> Dialect:
     return request.param
 
 
+@pytest.fixture(autouse=True)
+def reads_take_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A busy machine must not pause a socket, because the pause would pass in simulated time."""
+    monkeypatch.setattr(client_socket, "perf_counter", lambda: 0.0)
+
+
 @pytest.fixture
-def start(
-    dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Callable[..., Broker]]:
+def start(dialect: Dialect, caplog: pytest.LogCaptureFixture) -> Iterator[Callable[..., Broker]]:
     """Starts a cluster with some settings. Whatever a client does, no node may log an error."""
     brokers: list[Broker] = []
-    monkeypatch.setattr(client_socket, "perf_counter", lambda: 0.0)  # a busy machine must not pause a socket
 
     def start(nodes: int = 1, shards: int = 1, **settings: Any) -> Broker:
         brokers.append(Broker(dialect, nodes, settings, shards))
