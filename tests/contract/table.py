@@ -6,13 +6,15 @@ from pathlib import Path
 from tests.contract.driver import Dialect
 
 PAGE = Path(__file__).parents[2] / "docs/reference/guarantees.md"
+TABLES_HEADING = "## How to read the tables"
+"""The tables by protocol follow it."""
 
 
 @cache
 def rows() -> dict[str, dict[str, str]]:
     """The cells, by situation and column."""
     found = {}
-    for table in PAGE.read_text().split("\n\n"):
+    for table in PAGE.read_text().split(TABLES_HEADING)[1].split("\n\n"):
         lines = [line for line in table.splitlines() if line.startswith("| ")]
         cells = [[cell.strip() for cell in line.strip("|").split("|")] for line in lines]
         for situation, *seen in cells[1:]:

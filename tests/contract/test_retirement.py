@@ -60,7 +60,7 @@ def test_consumer_may_ack_what_it_holds_and_gets_nothing_more(broker: Broker) ->
         broker.wait(ACK_WAIT_MS_MAX // 2)
         assert (subscriber.is_open, subscriber.bodies) == (True, [b"held"])
         subscriber.ack()
-        assert not any(each.unacked for each in consumers)
+        assert not any(each.limits.unacked for each in consumers)
     broker.wait(300)
     assert (subscriber.is_open, publisher.is_open, broker.cores[1].loops.retiring.is_quiet) == (
         False,

@@ -53,6 +53,7 @@ LOGGERS = {
         "node.storage.roster_file",
         "node.storage.salvage",
         "node.storage.site_record",
+        "node.storage.spill_file",
     ],
     "links": ["node.net.outbound.receiver", "node.runtime.links"],
     "logins": [
