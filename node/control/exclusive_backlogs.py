@@ -19,8 +19,8 @@ from cluster.replication.transient_group import TransientGroup
 from cluster.types import Entry
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.weights import weight_of
-from node.control.disk_shares import DiskShares, survey_disk_shares
 from node.control.spill_hollower import SpillHollower
+from node.control.spill_survey import BytesByHolders, survey_spill
 from node.session.control_loop import ControlLoop
 from node.session.flow_control.memory_guard import MemoryGuard
 
@@ -91,9 +91,9 @@ class ExclusiveBacklogs(ControlLoop):
         weight, uid = max(zip(weights.values(), weights, strict=True), default=(0, 0))
         return (weight / sum(weights.values()), uid) if weight else (0, 0)
 
-    def survey(self) -> Generator[int, None, DiskShares]:
+    def survey(self) -> Generator[int, None, BytesByHolders]:
         """Find out which queues keep `disk_bytes`. It yields costs as in moves/weights.py."""
-        return survey_disk_shares(self._spilled, self._machine, self.disk_bytes)
+        return survey_spill(self._spilled, self._machine, self.disk_bytes)
 
     def follow_room(self, _budget_bytes: int) -> None:
         """The node has measured its memory."""

@@ -10,7 +10,7 @@ from node.cli.commands.registry import COMMANDS, load_commands
 
 COMMAND_MODULES_MAX = 46
 ALL_LIGHT_COMMANDS_MODULES_MAX = 125
-NODE_MODULES_MAX = 1424
+NODE_MODULES_MAX = 1425
 """Of Warren's own, because those of Python differ between its versions."""
 NEED_SETTINGS_OR_AMQP = {"dev", "serve", "restore", "migrate", "bench"}
 LIGHT_COMMANDS = [words[0] for words in COMMANDS.values() if words[0] not in NEED_SETTINGS_OR_AMQP]

@@ -151,7 +151,7 @@ class Forecast:
         if self.may_add_routes:
             problem += ", unless this import gives them a route"
         is_droppable = reason in DROPPABLE_REASONS and not targets
-        if is_droppable and drops_unroutable(self.view.metadata.topology, queue):
+        if is_droppable and drops_unroutable(self.view.metadata, queue):
             return Fate(DROPPED, (problem,))
         return Fate(self._verb_for_refused(queue), (problem,))
 

@@ -4,8 +4,8 @@ from typing import Any, NamedTuple
 
 from node.broker.events import is_event_exchange
 from node.broker.exchanges.routable import DecodedMessage
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import QueueRecord
-from node.broker.metadata.state.topology import Topology
 from node.broker.queues import commands
 from node.broker.queues.death_headers import (
     as_unrouted_letter,
@@ -204,7 +204,7 @@ class DeadLetterRouter:
         route_key: tuple[str | bytes, ...] = (*keys, encoded) if view.was_inspected else tuple(keys)
         is_dead_end = plan is NOWHERE and (
             (own_key is not None and not view.was_inspected)
-            or (exchange != TOPIC_EXCHANGE and leads_nowhere(node.metadata.topology, record))
+            or (exchange != TOPIC_EXCHANGE and leads_nowhere(node.metadata, record))
         )
         priority = arrival.priority_of(properties)
         return DeadLetterTemplate(
@@ -296,7 +296,7 @@ def address_letter(death: Death, message: Record, arrival: Arrival) -> tuple[lis
     return list(dict.fromkeys(keys)), properties
 
 
-def drops_unroutable(topology: Topology, source: QueueRecord) -> bool:
+def drops_unroutable(metadata: MetadataMachine, source: QueueRecord) -> bool:
     """Whether a queue drops an `expired` or `maxlen` letter that no binding matches, even without `at-most-once`.
 
     It keeps one for a missing exchange, and for the missing queue that the letter names at the default exchange.
@@ -304,12 +304,12 @@ def drops_unroutable(topology: Topology, source: QueueRecord) -> bool:
     exchange = source.settings.dead_letter_exchange
     if not exchange or source.settings.keeps_every_dead_letter:
         return False
-    return topology.exchange(source.vhost, exchange) is not None
+    return metadata.topology.exchange(source.vhost, exchange) is not None
 
 
-def leads_nowhere(topology: Topology, source: QueueRecord) -> bool:
+def leads_nowhere(metadata: MetadataMachine, source: QueueRecord) -> bool:
     """Whether no binding can match a dead letter of this queue, whatever its keys and headers are."""
-    name, key = source.settings.dead_letter_route
+    topology, (name, key) = metadata.topology, source.settings.dead_letter_route
     if not name:
         return key is not None and topology.queue(source.vhost, key) is None
     exchange = topology.exchange(source.vhost, name)

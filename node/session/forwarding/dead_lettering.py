@@ -346,7 +346,7 @@ class DeadLetterForwarder:
 
     def _drops_unroutable(self) -> bool:
         record = self._router.queue_record()
-        return record is not None and drops_unroutable(self._context.node.metadata.topology, record)
+        return record is not None and drops_unroutable(self._context.node.metadata, record)
 
     def _skip(self, first: int, last: int, reason: Exit) -> None:
         """Send the messages with these numbers nowhere."""

@@ -77,7 +77,7 @@ class RouteSamples:
             return Prospect.CAN_GO
         if not record.settings.dead_letters:  # the group will soon drop them
             return Prospect.MUST_WAIT
-        if leads_nowhere(self._context.node.metadata.topology, record):
+        if leads_nowhere(self._context.node.metadata, record):
             self._has_led_nowhere, self._are_samples_stale, self.has_oversized = True, False, False
             return Prospect.MUST_WAIT
         # With a first binding, no letter has been read. It is mostly meant for them, and the forwarder is quicker.

@@ -203,7 +203,11 @@ class RouteWatch:
         """Begin the `BINDING_GRACE_MS` of a queue whose letters have no route, or drop those that it has ended for."""
         node, samples = self._context.node, self._samples[source.uid]
         has_droppable = any(key.kind is LineKind.DROPPABLE for key in waiting.keys_of(NO_TARGET))
-        if not has_droppable or samples.has_oversized or not drops_unroutable(self._topology, source):
+        if (
+            not has_droppable
+            or samples.has_oversized
+            or not drops_unroutable(self._context.node.metadata, source)
+        ):
             self._grace_ends_ms.pop(source.uid, None)
             return
         is_unchanged = self._changed_places.keys().isdisjoint(self._places[source.uid])
