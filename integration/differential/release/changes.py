@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 ABSENT = "(absent)"
 VOLATILE = re.compile(
     r".*_details|message_stats|password_hash|warren_password_hash|.*_version|version|.*_ms|.*_at|.*timestamp|age_s"
-    r"|id|shard|node|leader|members|online"
+    r"|id|shard|node|leader|members|online|until"
 )
 """Fields that depend on the moment, on placement, on chance or on the program. Only their types are compared."""
 
