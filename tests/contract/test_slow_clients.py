@@ -55,14 +55,17 @@ def test_rules_of_the_queue_hold_for_what_a_stalled_reader_was_not_sent(
 
 
 def test_client_that_reads_nothing_is_cut_off_when_memory_is_short(start, sees, caplog, monkeypatch) -> None:
+    """Each such client is sent only one large message, so it takes three to exceed the budget."""
     monkeypatch.setattr(output_budget, "STALL_TIMEOUT_MS", 1_000)
     broker = start(**SMALL_NODE)
-    stuck, publisher = broker.subscriber(), broker.client()
-    stuck.link.set_reading(is_reading=False)
-    publisher.publish(body=LARGE, count=4)
+    stuck, publisher = [broker.subscriber() for _ in range(3)], broker.client()
+    for client in stuck:
+        client.link.set_reading(is_reading=False)
+    publisher.publish(body=LARGE)
     broker.wait(output_budget.STALL_TIMEOUT_MS + 2 * output_budget.POLL_MS)
-    assert (stuck.is_open, publisher.outcome, broker.cores[1].frontend.unread_bytes) == (False, DONE, 0)
-    sees("it reads nothing, and memory is short", stuck)
+    assert [client.is_open for client in stuck] == [False] * 3
+    assert (publisher.outcome, broker.cores[1].frontend.unread_bytes) == (DONE, 0)
+    sees("it reads nothing, and memory is short", stuck[0])
     assert "reads none" in caplog.text
 
 
