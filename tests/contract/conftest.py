@@ -14,10 +14,9 @@ from typing import Any
 import pytest
 
 from node.auth.oauth import tokens
-from node.net import client_socket
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.contract import table
-from tests.contract.broker import Broker
+from tests.contract.broker import Broker, let_reads_take_no_time
 from tests.contract.client import Client
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects
@@ -30,16 +29,13 @@ def dialect(request: pytest.FixtureRequest) -> Dialect:
     return request.param
 
 
-@pytest.fixture(autouse=True)
-def reads_take_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy machine must not pause a socket, because the pause would pass in simulated time."""
-    monkeypatch.setattr(client_socket, "perf_counter", lambda: 0.0)
-
-
 @pytest.fixture
-def start(dialect: Dialect, caplog: pytest.LogCaptureFixture) -> Iterator[Callable[..., Broker]]:
+def start(
+    dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[..., Broker]]:
     """Starts a cluster with some settings. Whatever a client does, no node may log an error."""
     brokers: list[Broker] = []
+    let_reads_take_no_time(monkeypatch)
 
     def start(nodes: int = 1, shards: int = 1, **settings: Any) -> Broker:
         brokers.append(Broker(dialect, nodes, settings, shards))

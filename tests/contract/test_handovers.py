@@ -9,7 +9,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.runtime.protocols import amqp10
 from node.session.clients import handovers, opening
-from tests.contract.broker import USER, VHOST, WITNESS
+from tests.contract.broker import USER, VHOST, WITNESS, let_reads_take_no_time
 from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects
@@ -27,6 +27,7 @@ def node(
     if dialect in IS_CLEAN_MQTT:
         pytest.skip("a clean session has no queue in a shard")
     monkeypatch.setattr(amqp10, "node_name_of", lambda _member: "n1")
+    let_reads_take_no_time(monkeypatch)
     node = TwoProcesses(dialect, {})
     yield node
     node.close()
