@@ -354,6 +354,11 @@ class ClientConsumer:
         """Whether an earlier connection may have begun to send its next message. Then that cannot go back."""
         return False
 
+    @property
+    def inherited_count_max(self) -> int:
+        """While it `has_inherited_unsent`, at most so many of its unsent messages are such. The others can go back."""
+        return UNLIMITED
+
     def take_run_growth(self) -> int:
         """By how many runs what it holds has grown since the last call, at most. It is negative if that has shrunk."""
         before, buffer = self._runs, self.read_ahead
@@ -656,7 +661,12 @@ class ClientConsumer:
         is_stale = buffer.is_stale(now_ms)
         # The timeout counts from the assignment, and would blame a message that the client has never seen.
         is_near_timeout = self.timeout_ms > 0 and 2 * buffer.waited_ms(now_ms) >= self.timeout_ms
-        if not (is_stale or is_near_timeout) or self.has_inherited_unsent:
+        if not (is_stale or is_near_timeout):
+            return
+        if self.has_inherited_unsent:
+            if buffer.is_overdue(now_ms) and buffer.count > (kept := self.inherited_count_max):
+                self.limits.fall_behind()
+                self._submit(self._with_rewind(commands.resize_window(self.id, 0), kept))
             return
         self.return_read_ahead()
         if self.reads_stream or self.writer is None or not buffer.count:

@@ -8,7 +8,7 @@ from node.session.delivery.read_ahead import UNSENT_MS_MAX
 from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet
-from tests.protocols.mqtt.session.fleet import Device, Fleet
+from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet
 
 RETURN_MS = UNSENT_MS_MAX + 100
 
@@ -76,3 +76,25 @@ def test_session_and_shared_subscription_take_turns_at_a_slow_device() -> None:
     for topic in ("own", "shared"):
         payloads = [each.payload for each in got if each.topic == topic]
         assert payloads == [b"%d" % n for n in range(max(len(payloads), 3))]
+
+
+def test_messages_behind_inherited_deliveries_go_back_to_their_queue() -> None:
+    fleet = Fleet(1)
+    fleet.change(changes.set_policy(0, "/", "short", pattern="", definition={"max-length": 2}))
+    device = fleet.persistent("a")
+    device.subscribe(("t", 1))
+    _publish(fleet, 2)
+    inherited = [(each.payload, True) for each in device.take()]
+    device.drop()
+    device = Device(fleet, 1, 5)
+    device.socket.send(wire.connect("a", version=5, clean=False, properties=KEPT))
+    while not context_of(fleet.cores[1]).consumers.by_id:
+        fleet.world.run(steps=1)
+    device.socket.set_writable(is_writable=False)
+    _publish(fleet, 10)
+    fleet.wait(RETURN_MS)
+    assert _consumer(fleet).has_inherited_unsent
+    device.socket.set_writable(is_writable=True)
+    fleet.wait()
+    got = [(each.payload, each.dup) for each in device.take() if each.kind == "PUBLISH"]
+    assert got == [*inherited, (b"8", False), (b"9", False)]

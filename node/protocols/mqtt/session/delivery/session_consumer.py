@@ -96,6 +96,13 @@ class SessionConsumer(QueueConsumer):
     def has_inherited_unsent(self) -> bool:
         return not 0 < self.first_new_id <= self.read_ahead.next_id
 
+    @property
+    @override
+    def inherited_count_max(self) -> int:
+        if not self.first_new_id:
+            return super().inherited_count_max
+        return self.first_new_id - self.read_ahead.next_id
+
     def add_share(self, share_filter: str, subscription: Subscription) -> None:
         self._shares = self._shares or {}
         self._shares[share_filter] = subscription
