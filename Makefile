@@ -9,10 +9,10 @@ SEED ?= 1
 N ?= 200
 WORKLOAD ?= swarm
 SECONDS_MAX ?= 600
-JOBS ?= auto
+# More workers than cores, because many tests wait for a disk, a timer or another process.
+JOBS ?= $(shell cores=$$(nproc); echo $$((cores < 8 ? cores + 1 : 8)))
 PYTEST := $(BIN)/python -m pytest -q
-# The tests of one file stay in one process, because they may share a cluster.
-PARALLEL := --numprocesses $(JOBS) --maxprocesses 8 --dist loadfile
+PARALLEL := -p tests.workers --workers=$(JOBS)
 INTEGRATION := integration --ignore integration/kubernetes
 # With this variable, each of the many processes that the tests start would compile all of its sources.
 unexport PYTHONDONTWRITEBYTECODE
@@ -68,16 +68,14 @@ lock: install ## renew requirements.lock, the exact packages that all installati
 run: install ## start a cluster of three nodes on this machine
 	@$(BIN)/warren dev
 
-# Two workers for each core, because many tests wait for a disk, a timer or another process.
-test: export PYTEST_XDIST_AUTO_NUM_WORKERS ?= $(shell expr 2 \* $$(nproc))
 test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEPS=1: with all seeds)
-	$(PYTEST) $(PARALLEL) --no-loadscope-reorder -m "not long" $(ARGS)
+	$(PYTEST) $(PARALLEL) -m "not long" $(ARGS)
 
 test-long: install image ## every test, planted bug, seed and scene; takes hours, and goes on where it stopped (needs root)
-	JOBS=$(JOBS) $(BIN)/python -m integration.record --trial $(ARGS)
+	$(BIN)/python -m integration.record --trial $(ARGS)
 
-record: install image ## all that a release needs, with its record in the manual; takes a day, and resumes (needs root)
-	JOBS=$(JOBS) $(BIN)/python -m integration.record $(ARGS)
+record: install image ## all that a release needs, with its record in the manual; takes a night, and resumes (needs root)
+	$(BIN)/python -m integration.record $(ARGS)
 
 bounds: install ## run the tests with the oldest and with the newest packages that pyproject.toml allows
 	deploy/bounds.sh $(TESTS)

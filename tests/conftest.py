@@ -4,7 +4,6 @@ import gc
 import logging
 import os
 import sys
-from collections import Counter
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -56,30 +55,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         mark_repeats(items)
 
 
-@pytest.hookimpl(tryfirst=True)  # before a worker of xdist reports its tests
-def pytest_collection_finish(session: pytest.Session) -> None:
-    """Costly files start first, so that the workers end together. xdist's own order only counts their tests."""
-    if hasattr(session.config, "workerinput"):
-        early = {item.path for item in session.items if item.get_closest_marker("starts_early")}
-        counts = Counter(item.path for item in session.items)
-        session.items.sort(key=lambda item: (item.path not in early, -counts[item.path]))
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_sessionfinish() -> None:
-    """One collection finds the unclosed resources among frozen objects. pytest and Python would make several."""
-    gc.unfreeze()
-    freeze_heap()
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Captured logs have a client's bytes as surrogates, on which xdist would end the whole run."""
-    report = yield
-    report.sections = [
-        (name, text.encode(errors="backslashreplace").decode()) for name, text in report.sections
-    ]
-    return report
+def pytest_runtest_teardown(nextitem: pytest.Item | None) -> None:
+    """After a process's last test, one collection finds the unclosed resources among frozen objects."""
+    # aiohttp caches its last 1,024 handlers, and each of them keeps the whole node of a test alive.
+    if web_app := sys.modules.get("aiohttp.web_app"):
+        web_app._cached_build_middleware.cache_clear()
+    if nextitem is None:
+        gc.unfreeze()
+        freeze_heap()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -103,12 +86,6 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
         Faults.report = report
         if causes:
             raise causes[0]
-
-
-def pytest_runtest_logfinish() -> None:
-    """aiohttp caches its last 1,024 handlers, and each of them keeps the whole node of a test alive."""
-    if web_app := sys.modules.get("aiohttp.web_app"):
-        web_app._cached_build_middleware.cache_clear()
 
 
 @pytest.fixture

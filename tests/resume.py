@@ -45,7 +45,6 @@ class Resume:
         self._root = config.rootpath
         self._digests: dict[str, str] = {}
         self._record = config.rootpath / config.getoption("--gate-record")
-        self._is_worker = hasattr(config, "workerinput")  # of xdist, whose controller gets all reports
         lines = self._record.read_text().splitlines() if self._record.exists() else []
         self._passed = {line.partition("\t")[2] for line in lines if line.startswith(f"{self._state}\t")}
         self._before_teardown: set[str] = set()
@@ -65,8 +64,6 @@ class Resume:
         items[:] = [each for each in items if self._key(each.nodeid) not in self._passed]
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if self._is_worker:
-            return
         if report.when == "call" and (report.passed or hasattr(report, "wasxfail")):
             self._before_teardown.add(report.nodeid)
         elif report.when == "teardown" and report.passed and report.nodeid in self._before_teardown:

@@ -49,7 +49,7 @@ def run(project, *options, mended=""):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", [(), ("-p", "xdist", "-n2")], ids=["serial", "parallel"])
+@pytest.mark.parametrize("options", [(), ("-p", "tests.workers", "--workers=2")], ids=["serial", "parallel"])
 def test_only_what_has_not_passed_on_these_sources_runs(project, options):
     assert run(project, *options) == (1, ALL)
     assert run(project, *options, mended="1") == (0, ALL - {"test_passes"})

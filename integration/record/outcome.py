@@ -26,8 +26,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    if not hasattr(config, "workerinput"):  # of xdist, whose controller gets all reports
-        config.pluginmanager.register(_Reports(config.getoption("--outcome")))
+    config.pluginmanager.register(_Reports(config.getoption("--outcome")))
 
 
 class _Reports:
