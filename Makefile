@@ -153,6 +153,7 @@ site: install ## build the manual as a site with search, in build/site/html; a b
 	@$(BIN)/python deploy/build_site.py
 
 release: install ## build wheels, source package, images, Debian package, chart, site, bills of materials and checksums in dist/
+	$(BIN)/python -m integration.record --require
 	$(BIN)/python deploy/release.py $(ARGS)
 
 wheel: install ## build dist/warren_broker-*.whl and its constraints, which pip installs on a server

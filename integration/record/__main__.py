@@ -1,6 +1,6 @@
 """Runs all that a release needs, and writes the record into docs/how-warren-is-tested.md.
 
-It takes many hours, and goes on where it stopped. What has failed or was skipped runs again, and a failure stays in
+It takes a night, and goes on where it stopped. What has failed or was skipped runs again, and a failure stays in
 the record. Commit integration/record/ledger.json with the page, and the run can go on from any clone.
 
 A NAME is that of a check, or the beginning of a piece's key, such as long:integration/faults/.
@@ -11,13 +11,16 @@ import signal
 import subprocess
 import sys
 
+from packaging.version import Version
+
 import node
 from bench import machine
 from bench.tables import plain
 from integration.record import page
 from integration.record.checks import CHECKS, GATE, LONG_TESTS, ROOT
-from integration.record.ledger import Fix, Ledger, selects
+from integration.record.ledger import Fix, Ledger, parse, selects
 from integration.record.run import PRODUCT, Refusal, Runner
+from integration.record.schedule import run_checks
 
 LEDGER = ROOT / "integration/record/ledger.json"
 PAGE = ROOT / "docs/how-warren-is-tested.md"
@@ -32,22 +35,40 @@ def main() -> int:
     runner = _runner(is_trial=options.trial)
     names = options.names or list(LONG_TESTS if options.trial else CHECKS)
     try:
-        _begin(runner, options)
+        if options.require:
+            require_whole(parse(LEDGER.read_text()), node.__version__, runner.product())
+            return 0
         if options.cause:
             _note_cause(runner, *options.cause)
         elif not options.show:
-            _run(runner, names)
+            _begin(runner, options)
+            run_checks(runner, CHECKS, names)
     except Refusal as refusal:
         print(f"record: {refusal}", file=sys.stderr)
         return 2
     except KeyboardInterrupt:
         print("record: stopped; the same command goes on from here", file=sys.stderr)
         return 130
-    with runner.ledger() as ledger:
-        checks = [check for check in CHECKS if any(name.partition(":")[0] == check for name in names)]
-        rows = [[check, *page.summarise(ledger, check)] for check in checks]
-        print(plain([["check", "what ran", "minutes", "result"], *rows]).replace("**", ""))
-        return 0 if all(_has_passed(ledger, name) for name in names) else 1
+    ledger = parse(runner.ledger_file.read_text() if runner.ledger_file.exists() else "")
+    checks = [check for check in CHECKS if any(name.partition(":")[0] == check for name in names)]
+    rows = [[check, *page.summarise(ledger, check)] for check in checks]
+    print(f"Warren {ledger.version}, commit {ledger.commit}")
+    print(plain([["check", "what ran", "minutes", "result"], *rows]).replace("**", ""))
+    return 0 if all(_has_passed(ledger, name) for name in names) else 1
+
+
+def require_whole(ledger: Ledger, version: str, commit: str) -> None:
+    """Refuse a final version, unless all checks have run on this commit of the product."""
+    if Version(version).is_prerelease:
+        return
+    if (ledger.version, ledger.commit) != (version, commit):
+        raise Refusal(
+            f"{version} is a final version at {commit}, but the record is that of {ledger.version} at {ledger.commit}. "
+            "Run `make record`, or build a development version."
+        )
+    if gaps := list(ledger.gaps(CHECKS)):
+        listed = "".join(f"\n  {gap}" for gap in gaps)
+        raise Refusal(f"{version} is a final version, so let `make record` finish first:{listed}")
 
 
 def _parse_options() -> argparse.Namespace:
@@ -59,6 +80,7 @@ def _parse_options() -> argparse.Namespace:
     )
     parser.add_argument("names", nargs="*", type=_name, metavar="NAME", help="run only these")
     parser.add_argument("--show", action="store_true", help="run nothing, and say what has run")
+    parser.add_argument("--require", action="store_true", help="fail if a final version lacks a check")
     parser.add_argument("--cause", nargs=2, metavar=("KEY", "TEXT"), help="explain the failures of a piece")
     start = parser.add_mutually_exclusive_group()
     start.add_argument("--afresh", action="store_true", help="forget all that has run")
@@ -118,16 +140,6 @@ def _note_cause(runner: Runner, key: str, text: str) -> None:
         if key not in ledger.failures:
             raise Refusal(f"nothing has failed in {key}, only in: {', '.join(ledger.failures)}")
         ledger.causes[key] = text
-
-
-def _run(runner: Runner, names: list[str]) -> None:
-    for check in dict.fromkeys(name.partition(":")[0] for name in names):
-        pieces = {f"{check}:{piece.name}": piece for piece in CHECKS[check].find_pieces()}
-        with runner.ledger() as ledger:
-            ledger.plan(check, pieces)
-        chosen = [key for key in pieces if any(selects(name, key) for name in names)]
-        for number, key in enumerate(chosen, 1):
-            runner.run(key, pieces[key], f"[{number}/{len(chosen)}]")
 
 
 def _has_passed(ledger: Ledger, name: str) -> bool:

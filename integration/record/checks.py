@@ -1,4 +1,4 @@
-"""The checks that a release needs, in the order in which they run, each with its pieces."""
+"""The checks that a release needs, each with its pieces. What is worth most runs first."""
 
 import os
 import subprocess
@@ -9,16 +9,14 @@ from itertools import batched
 from pathlib import Path
 from typing import NamedTuple
 
+from bench.rabbitmq import Missing, installed_version
 from integration.record.pieces import PYTEST, Piece, Tests, Yardstick
 from integration.yardsticks.histories.planted import PLANTED as PLANTED_IN_HISTORIES
 from integration.yardsticks.queue.planted import PLANTED as PLANTED_IN_QUEUE
 from integration.yardsticks.queue.runs import RUNS
 
 ROOT = Path(__file__).parents[2]
-JOBS = os.environ.get("JOBS", "auto")
-PARALLEL = ("--numprocesses", JOBS, "--maxprocesses", "8")
-BY_FILE = (*PARALLEL, "--dist", "loadfile")
-"""The tests of one file stay in one process, because they may share a cluster."""
+CORES = os.process_cpu_count() or 1
 ALL_CASES = {"TEST_SWEEPS": "1", "TEST_HISTORY": "required"}
 PLANTED_BUGS = "tests/sim/test_sim.py::test_a_planted_bug_is_found"
 KUBERNETES = "integration/kubernetes"
@@ -29,10 +27,18 @@ HISTORY_COUNTS = ("histories", "operations", "faults", "violations")
 
 
 class Check(NamedTuple):
-    """`title` stands in the record. `find_pieces` can take some seconds."""
+    """One row of the record.
+
+    Args:
+        find_pieces: can take some seconds.
+        at_once: how many of its pieces run side by side.
+        fills_gaps: it needs nothing but processor time, so it also takes what the checks before it leave unused.
+    """
 
     title: str
     find_pieces: Callable[[], Iterator[Piece]]
+    at_once: int = 1
+    fills_gaps: bool = False
 
 
 def _python(*arguments: str) -> tuple[str, ...]:
@@ -63,19 +69,18 @@ def _gate() -> Iterator[Piece]:
 
 def _sweeps() -> Iterator[Piece]:
     for folder in _folders("tests"):
-        yield Tests(folder, [*PARALLEL, "--deselect", PLANTED_BUGS], environment=ALL_CASES, paths=[folder])
+        yield Tests(folder, ["--deselect", PLANTED_BUGS], environment=ALL_CASES, paths=[folder])
 
 
 def _integration() -> Iterator[Piece]:
     for folder in _folders("integration"):
         if folder != KUBERNETES:
-            yield Tests(folder, [*BY_FILE, "-m", "not long"], environment=ALL_CASES, paths=[folder])
+            yield Tests(folder, ["-m", "not long and not alone"], environment=ALL_CASES, paths=[folder])
 
 
-def _long() -> Iterator[Piece]:
-    """They run one at a time, because some of them need a quiet machine."""
-    for file in _files("-m", "long", "integration", "--ignore", KUBERNETES):
-        yield Tests(file, ["-m", "long"], environment=ALL_CASES, paths=[file])
+def _marked(marks: str) -> Iterator[Piece]:
+    for file in _files("-m", marks, "integration", "--ignore", KUBERNETES):
+        yield Tests(file, ["-m", marks], environment=ALL_CASES, paths=[file])
 
 
 def _kubernetes() -> Iterator[Piece]:
@@ -85,14 +90,13 @@ def _kubernetes() -> Iterator[Piece]:
 
 def _planted() -> Iterator[Piece]:
     for number, tests in enumerate(batched(_collect(PLANTED_BUGS), BUGS_PER_PIECE, strict=False), 1):
-        yield Tests(f"part {number}", PARALLEL, paths=tests)
+        yield Tests(f"part {number}", [], paths=tests)
 
 
 def _seeds(workload: str, count: int) -> Iterator[Piece]:
-    jobs = str(os.process_cpu_count()) if JOBS == "auto" else str(max(int(JOBS), 1))
     for first in range(1, count, SEEDS_PER_PIECE):
         seeds = f"{first}-{first + SEEDS_PER_PIECE - 1}"
-        command = _python("tests.sim", "--workload", workload, "--seeds", seeds, "--jobs", jobs)
+        command = _python("tests.sim", "--workload", workload, "--seeds", seeds, "--jobs", str(CORES))
         counters = {"seeds": r": (\d+) seeds in \d+ s"}
         yield Piece(f"{workload} {seeds}", command, counters, failure=r"^(\w+, \w+, seed \d+): ")
 
@@ -105,10 +109,17 @@ def _other_workloads() -> Iterator[Piece]:
             yield from _seeds(workload, OTHER_SEEDS)
 
 
-def _queue(broker: str) -> Iterator[Piece]:
+def _queue(broker: str, peer: str = "") -> Iterator[Piece]:
     for run in RUNS:
         command = _python("integration.yardsticks.queue", "--broker", broker, "--run", run)
-        yield Yardstick(run, command, shown=QUEUE_COUNTS)
+        yield Yardstick(run, command, peer=peer, shown=QUEUE_COUNTS)
+
+
+def _queue_on_rabbitmq() -> Iterator[Piece]:
+    try:
+        return _queue("rabbitmq", f"RabbitMQ {installed_version()}")
+    except Missing as error:
+        sys.exit(f"record: {error}")
 
 
 def _histories() -> Iterator[Piece]:
@@ -124,12 +135,8 @@ def _planted_in_nodes() -> Iterator[Piece]:
             yield Yardstick(f"{yardstick} {bug}", command, is_planted=True)
 
 
-def _memory() -> Iterator[Piece]:
-    command = _python("integration.soak", "--memory")
-    yield Piece("seed 1", command, failure=r"^FAILED: (.+)")
-
-
-def _soak() -> Iterator[Piece]:
+def _soaks() -> Iterator[Piece]:
+    yield Piece("memory", _python("integration.soak", "--memory"), failure=r"^FAILED: (.+)")
     counters = {"confirmed": r": confirmed ([\d,]+), lost", "lost": r": confirmed [\d,]+, lost (\d+)"}
     yield Piece("90 minutes", _python("integration.soak"), counters, failure=r"^soak: (.+)")
 
@@ -137,19 +144,25 @@ def _soak() -> Iterator[Piece]:
 GATE = "gate"
 CHECKS = {
     GATE: Check("The gate, `.ci/run`", _gate),
-    "sweeps": Check("The tests in `tests/`, with all their cases", _sweeps),
-    "integration": Check("The quick integration tests", _integration),
-    "long": Check("The long integration tests", _long),
+    "sweeps": Check("The tests in `tests/`, with all their cases", _sweeps, CORES + 1),
+    "integration": Check("The quick integration tests", _integration, CORES),
+    "long": Check("The long integration tests", partial(_marked, "long and not alone"), CORES),
+    "alone": Check("The integration tests that need the machine for themselves", partial(_marked, "alone")),
     "kubernetes": Check("The chart on Kubernetes", _kubernetes),
-    "planted": Check("Planted bugs, each of which the simulator must find", _planted),
-    "swarm": Check("The simulator, with random mixes of all features", partial(_seeds, "swarm", SWARM_SEEDS)),
-    "workloads": Check("The simulator's other workloads", _other_workloads),
-    "queue": Check("The workload of RabbitMQ's Jepsen test", partial(_queue, "warren")),
-    "rabbitmq": Check("The same workload on RabbitMQ 4.2", partial(_queue, "rabbitmq")),
+    "planted": Check("Planted bugs, each of which the simulator must find", _planted, CORES),
+    "queue": Check("The workload of RabbitMQ's Jepsen test", partial(_queue, "warren"), 2),
     "histories": Check("Histories of real nodes, checked by Porcupine", _histories),
     "planted-nodes": Check("Planted bugs in real nodes, which those two must find", _planted_in_nodes),
-    "memory": Check("The hour of three nodes of 512 MiB under cgroup v2", _memory),
-    "soak": Check("The soak of 90 minutes", _soak),
+    "rabbitmq": Check("The workload of the Jepsen test on RabbitMQ", _queue_on_rabbitmq, 2),
+    "swarm": Check(
+        "The simulator, with random mixes of all features",
+        partial(_seeds, "swarm", SWARM_SEEDS),
+        fills_gaps=True,
+    ),
+    "workloads": Check("The simulator's other workloads", _other_workloads, fills_gaps=True),
+    "soaks": Check(
+        "The soak of 90 minutes, and the hour of three nodes of 512 MiB under cgroup v2", _soaks, 2
+    ),
 }
-LONG_TESTS = ("sweeps", "integration", "long", "kubernetes", "planted", "swarm", "workloads")
+LONG_TESTS = ("sweeps", "integration", "long", "alone", "kubernetes", "planted", "swarm", "workloads")
 """What `make test-long` runs."""

@@ -14,11 +14,17 @@ from integration.record.outcome import Outcome
 
 @dataclass(slots=True)
 class Result:
-    """`commit` is that of the product. If only some tests ran again, it is the older one."""
+    """What came of a piece.
+
+    Args:
+        commit: that of the product. If only some tests ran again, it is the older one.
+        peer: the other broker that has run in place of Warren. Its result holds for all versions of Warren.
+    """
 
     commit: str
     seconds: int
     outcome: Outcome
+    peer: str = ""
 
     @property
     def is_complete(self) -> bool:
@@ -56,7 +62,8 @@ class Ledger:
 
     def begin(self, version: str, commit: str) -> None:
         self.version, self.commit = version, commit
-        for each in (self.machines, self.results, self.failures, self.causes, self.fixes):
+        self.results = {key: result for key, result in self.results.items() if result and result.peer}
+        for each in (self.machines, self.failures, self.causes, self.fixes):
             each.clear()
 
     def of_check(self, check: str) -> dict[str, Result | None]:
@@ -77,6 +84,19 @@ class Ledger:
         if result.outcome.failed:
             self.failures[key] = sorted({*self.failures.get(key, ()), *result.outcome.failed})
 
+    def gaps(self, checks: Collection[str]) -> Iterator[str]:
+        """What keeps this record from being whole. A failure does so until somebody has stated its cause."""
+        for check in checks:
+            results = self.of_check(check)
+            if not any(results.values()):
+                yield f"{check} has not run"
+                continue
+            for key, result in results.items():
+                if result is None:
+                    yield f"{key} has not run"
+                elif result.outcome.failed and key not in self.causes:
+                    yield f"{key} fails, and its cause is not stated"
+
     def take_fix(self, fix: Fix) -> None:
         self.commit = fix.commit
         self.fixes.append(fix)
@@ -95,7 +115,7 @@ def parse(text: str) -> Ledger:
     ledger = Ledger(**fields)
     ledger.fixes = [Fix(**each) for each in fields.get("fixes", ())]
     ledger.results = {
-        key: each and Result(each["commit"], each["seconds"], Outcome(**each["outcome"]))
+        key: each and Result(**each | {"outcome": Outcome(**each["outcome"])})
         for key, each in fields.get("results", {}).items()
     }
     return ledger

@@ -21,6 +21,7 @@ def render(ledger: Ledger, titles: Mapping[str, str]) -> str:
     """`titles`: of all checks, by name."""
     rows = [[title, *summarise(ledger, check)] for check, title in titles.items()]
     head = f"This is the record of Warren {ledger.version}, whose product code is that of commit `{ledger.commit}`."
+    head += " A check's minutes are the sum of its parts, of which several may run at once."
     parts = [head, markdown([["Check", "What ran", "Minutes", "Result"], *rows]), *_machines(ledger)]
     return "\n\n".join([*parts, *_queue_runs(ledger), *_failures(ledger), *_skips(ledger), *_fixes(ledger)])
 
@@ -47,7 +48,7 @@ def _verdict(ledger: Ledger, pieces: Mapping[str, Result | None], results: list[
     failed = sum(len(each.outcome.failed) for each in results)
     skipped = sum(len(each.outcome.skipped) for each in results)
     failed_before = sum(len(ledger.failures.get(key, ())) for key in pieces) - failed
-    older = sum(each.commit != ledger.commit for each in results)
+    older = sum(each.commit != ledger.commit and not each.peer for each in results)
     words = []
     if failed:
         words.append(f"**{failed} failed**")
@@ -55,6 +56,7 @@ def _verdict(ledger: Ledger, pieces: Mapping[str, Result | None], results: list[
         words.append(f"**{len(pieces) - len(results)} of {len(pieces)} parts did not run**")
     if not words:
         words.append("passed")
+    words += sorted({f"on {each.peer}" for each in results if each.peer})
     if failed_before:
         words.append(f"{failed_before} failed in an earlier attempt")
     if skipped:

@@ -21,6 +21,7 @@ class Piece:
     Args:
         counters: by the name of a count, a pattern for the numbers in the output whose sum it is.
         failure: a pattern for what has failed in the output.
+        peer: the name and version of another broker that it runs in place of Warren.
     """
 
     name: str
@@ -28,6 +29,7 @@ class Piece:
     counters: Mapping[str, str] = field(default_factory=dict)
     failure: str = ""
     environment: Mapping[str, str] = field(default_factory=dict)
+    peer: str = ""
 
     def open_tests(self, earlier: Outcome) -> list[str]:
         """What another attempt can run in place of the whole piece."""

@@ -6,10 +6,11 @@ import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from integration.record.ledger import Ledger, Result, editing
@@ -23,10 +24,15 @@ PRODUCT = (
 )
 """As pathspecs of git."""
 PROGRESS_S = 60
+STOP_CHECK_S = 0.5
 
 
 class Refusal(Exception):
     """Its text says what to do."""
+
+
+class Stopped(Exception):
+    """The run ends, so this piece has no result."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +42,7 @@ class Runner:
     Args:
         scratch: for the output of each piece, and for locks.
         publish: gets the ledger after each change.
+        stop: interrupts the pieces that are running, and lets no other begin.
     """
 
     root: Path
@@ -43,6 +50,7 @@ class Runner:
     scratch: Path
     machine: str
     publish: Callable[[Ledger], None]
+    stop: threading.Event = field(default_factory=threading.Event)
 
     def product(self) -> str:
         """The last commit that has changed the product, and after a `+` a digest of what is not committed."""
@@ -58,6 +66,8 @@ class Runner:
     def run(self, key: str, piece: Piece, title: str) -> None:
         """Nothing happens if the piece is complete, or another run has it."""
         name = re.sub(r"\W+", "-", key)
+        if self.stop.is_set():
+            raise Stopped
         with (self.scratch / f"{name}.lock").open("w") as claim:
             try:
                 fcntl.flock(claim, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -66,7 +76,7 @@ class Runner:
             with self.ledger() as ledger:
                 self._require_product(ledger.commit)
                 earlier, commit = ledger.results[key], ledger.commit
-            if earlier is not None and earlier.is_complete:
+            if earlier is not None and earlier.is_complete and earlier.peer == piece.peer:
                 return
             tests = piece.open_tests(earlier.outcome) if earlier else []
             log = self.scratch / f"{name}.log"
@@ -76,7 +86,7 @@ class Runner:
             if tests and (WHOLE in outcome.failed or outcome.test_count < len(tests)):
                 tests = []  # some have a new name
                 outcome = self._attempt(piece, tests, log)
-            result = Result(commit, round(time.monotonic() - began_s), outcome)
+            result = Result(commit, round(time.monotonic() - began_s), outcome, piece.peer)
             self._require_product(commit)
             with self.ledger() as ledger:
                 ledger.add(key, result, is_continued=bool(tests))
@@ -98,18 +108,21 @@ class Runner:
         environment = os.environ | dict(piece.environment) | {"PYTHONUNBUFFERED": "1"}
         with log.open("w") as output:
             process = subprocess.Popen(
-                command, cwd=self.root, env=environment, process_group=0,
+                command, cwd=self.root, env=environment, start_new_session=True,
                 stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
             )  # fmt: skip
         try:
-            while True:
-                try:
-                    return process.wait(PROGRESS_S)
-                except subprocess.TimeoutExpired:
+            shown_s = time.monotonic()
+            while not self.stop.is_set():
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(STOP_CHECK_S)
+                if time.monotonic() > shown_s + PROGRESS_S:
+                    shown_s = time.monotonic()
                     last = log.read_text(errors="replace").rstrip().rpartition("\n")[2]
-                    print(f"  {last[:150]}", flush=True)
+                    print(f"  {piece.name}: {last[:120]}", flush=True)
+            raise Stopped
         finally:
             if process.poll() is None:
-                print("record: waiting for the running piece to clean up", file=sys.stderr)
+                print(f"record: waiting for {piece.name} to clean up", file=sys.stderr)
                 os.killpg(process.pid, signal.SIGINT)
                 process.wait()

@@ -8,9 +8,13 @@ from pathlib import Path
 import pytest
 
 from integration.record import page
-from integration.record.ledger import Fix
+from integration.record.__main__ import require_whole
+from integration.record.checks import CHECKS, Check
+from integration.record.ledger import Fix, Ledger, Result
+from integration.record.outcome import Outcome
 from integration.record.pieces import WHOLE, Piece, Tests, Yardstick
 from integration.record.run import Refusal, Runner
+from integration.record.schedule import run_checks
 
 ROOT = Path(__file__).parents[2]
 TESTS = """
@@ -147,3 +151,76 @@ def test_each_run_of_the_workload_stands_beside_that_of_rabbitmq(runner):
     runner.run("queue:ring", python(code, Yardstick, shown=page.COMPARED_COUNTS), "")
     assert "| ring | 4,200; 1; 0; 3 | did not run |" in rendered(runner)
     assert outcome(runner, "queue:ring").failed == [WHOLE]
+
+
+def test_another_broker_runs_once_for_each_of_its_versions(runner):
+    def run_for_a_new_release(peer):
+        with runner.ledger() as ledger:
+            ledger.begin("10.0.0", runner.product())
+            ledger.plan("first", ["first:a"])
+        runner.run("first:a", python(f"open('build/runs', 'a').write('{peer};')", peer=peer), "")
+
+    for peer in ("Hare 1", "Hare 1", "Hare 2"):
+        run_for_a_new_release(peer)
+    assert (runner.scratch / "runs").read_text() == "Hare 1;Hare 2;"
+    assert "| passed; on Hare 2 |" in rendered(runner)
+
+
+def meeting(name, *awaited):
+    """A piece that leaves a file with its priority, and ends once the awaited pieces have begun."""
+    code = (
+        f"import os, time; open('build/{name}', 'w').write(str(os.nice(0)))\n"
+        f"while not all(os.path.exists('build/' + each) for each in {awaited}): time.sleep(0.01)"
+    )
+    return Piece(name, [sys.executable, "-c", code])
+
+
+def test_pieces_run_side_by_side_and_seeds_fill_the_gaps_at_the_lowest_priority(runner):
+    checks = {
+        "first": Check("", lambda: [meeting("a", "b", "seeds"), meeting("b", "a")], at_once=2),
+        "second": Check("", lambda: [meeting("seeds", "a")], fills_gaps=True),
+    }
+    run_checks(runner, checks, ["first", "second"])
+    assert [outcome(runner, key).failed for key in ("first:a", "first:b", "second:seeds")] == [[], [], []]
+    assert (runner.scratch / "seeds").read_text() == "19"
+
+
+def test_a_refusal_interrupts_the_pieces_that_are_running(runner):
+    change = meeting("a", "seeds").command[-1] + "\nopen('product.py', 'w')"
+    checks = {
+        "first": Check("", lambda: [python(change)]),
+        "second": Check("", lambda: [meeting("seeds", "never")], fills_gaps=True),
+    }
+    with pytest.raises(Refusal):
+        run_checks(runner, checks, ["first", "second"])
+    assert outcome(runner, "second:seeds") is None
+
+
+def whole_ledger():
+    return Ledger("2.0.0", "abc", results={f"{check}:a": Result("abc", 1, Outcome()) for check in CHECKS})
+
+
+@pytest.mark.parametrize(
+    ("spoil", "reason"),
+    [
+        (lambda ledger: ledger.results.pop("kubernetes:a"), "kubernetes has not run"),
+        (lambda ledger: ledger.plan("sweeps", ["sweeps:a", "sweeps:b"]), "sweeps:b has not run"),
+        (lambda ledger: ledger.results["swarm:a"].outcome.failed.append("seed 7"), "swarm:a fails"),
+        (lambda ledger: setattr(ledger, "commit", "def"), "the record is that of 2.0.0 at def"),
+        (lambda ledger: setattr(ledger, "version", "1.9.0"), "the record is that of 1.9.0"),
+    ],
+)
+def test_only_a_final_version_needs_a_whole_record(spoil, reason):
+    ledger = whole_ledger()
+    require_whole(ledger, "2.0.0", "abc")
+    spoil(ledger)
+    require_whole(ledger, "2.0.0.dev0", "abc")
+    with pytest.raises(Refusal, match=reason):
+        require_whole(ledger, "2.0.0", "abc")
+
+
+def test_a_failure_with_a_stated_cause_may_stay_in_a_release():
+    ledger = whole_ledger()
+    ledger.results["swarm:a"].outcome.failed.append("seed 7")
+    ledger.causes["swarm:a"] = "It is a known limit."
+    assert list(ledger.gaps(CHECKS)) == []
