@@ -1,7 +1,7 @@
 """Starts `warren` by a fork of a process that has imported it already: the imports are most of a short test's work.
 
 A forked program is a process like any other, with its own group, signals and exit code. It shares the hash seed of its
-server, so the nodes of a cluster come from different servers: a replica that depends on the order of a set must differ.
+server, so the nodes of a cluster come from two servers: a replica that depends on the order of a set must differ.
 """
 
 import atexit
@@ -9,6 +9,7 @@ import functools
 import gc
 import json
 import os
+import runpy
 import select
 import signal
 import socket
@@ -16,11 +17,13 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping, Sequence
-from typing import IO, Any
+from typing import IO, Any, Self
 
-SERVERS = 3
+SERVERS = 2
 REQUEST_BYTES_MAX = 1 << 20
-COMMAND = (sys.executable, "-P", "-m", "node")
+PROGRAM = ("-m", "node")
+"""What a node runs, as arguments of Python."""
+COMMAND = (sys.executable, "-P", *PROGRAM)
 HOSTS_VARIABLE = "PYTEST_HOSTS_FILE"
 """Names a JSON file with the addresses of host names. A forked program then knows no other names."""
 _READ_AFTER_THE_FORK = ("PYTEST_", "WARREN_", "RABBITMQ_", "ADDRESSES_FILE", "AWS_", "XDG_")
@@ -34,11 +37,25 @@ def _read_at_import(environment: Mapping[str, str]) -> dict[str, str]:
 _ENVIRONMENT = _read_at_import(os.environ)
 
 
+class Release(tuple[str, ...]):
+    """The program of an earlier release, which has a server of its own. `prelude` makes Python import that release."""
+
+    __slots__ = ()
+    _RUN = "; import runpy; runpy.run_module('node', run_name='__main__')"
+
+    def __new__(cls, prelude: str) -> Self:
+        return super().__new__(cls, ("-c", prelude + cls._RUN))
+
+    @property
+    def prelude(self) -> str:
+        return self[1].removesuffix(self._RUN)
+
+
 class Forked:
     """A program that a server has started, with the part of `Popen`'s interface that tests use."""
 
-    def __init__(self, arguments: Sequence[str], reports: socket.socket) -> None:
-        self.args = [*COMMAND, *arguments]
+    def __init__(self, command: list[str], reports: socket.socket) -> None:
+        self.args = command
         self.returncode: int | None = None
         self._reports = reports
 
@@ -89,22 +106,24 @@ def start(
     stderr: IO[Any],
     *,
     variables: Mapping[str, str] | None = None,
+    program: tuple[str, ...] = PROGRAM,
     server: int = 0,
 ) -> Process:
     """Start `warren` without input, in a process group of its own. Args: server: any number."""
+    command = [sys.executable, "-P", *program, *arguments]
     environment = {**os.environ, **(variables or {})}
-    if _read_at_import(environment) != _ENVIRONMENT and HOSTS_VARIABLE not in environment:
+    has_server = program == PROGRAM or isinstance(program, Release)
+    if not has_server or (_read_at_import(environment) != _ENVIRONMENT and HOSTS_VARIABLE not in environment):
         return subprocess.Popen(
-            [*COMMAND, *arguments],
+            command,
             env=environment, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, process_group=0,
         )  # fmt: skip
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-    request = json.dumps([list(arguments), environment, os.getcwd()]).encode()
+    request = json.dumps([command, list(arguments), environment, os.getcwd()]).encode()
+    requests = _server(program.prelude, 0) if isinstance(program, Release) else _server("", server % SERVERS)
     with theirs:
-        socket.send_fds(
-            _server(server % SERVERS), [request], [theirs.fileno(), stdout.fileno(), stderr.fileno()]
-        )
-    return Forked(arguments, ours)
+        socket.send_fds(requests, [request], [theirs.fileno(), stdout.fileno(), stderr.fileno()])
+    return Forked(command, ours)
 
 
 def run(
@@ -124,12 +143,12 @@ def run(
 
 
 @functools.cache
-def _server(_number: int) -> socket.socket:
+def _server(prelude: str, _number: int) -> socket.socket:
     """The socket of a server, which ends when this process does."""
     ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
     with theirs:
         process = subprocess.Popen(
-            [sys.executable, "-P", __file__],
+            [sys.executable, "-P", __file__, prelude],
             env=_ENVIRONMENT,
             stdin=theirs,
             stdout=subprocess.DEVNULL,
@@ -142,6 +161,8 @@ def _server(_number: int) -> socket.socket:
 
 def _serve() -> None:
     """Take requests until the tests end. Returns only in a forked program."""
+    gc.freeze()
+    gc.enable()
     requests = socket.socket(fileno=os.dup(0))
     os.dup2(null := os.open(os.devnull, os.O_RDONLY), 0)
     os.close(null)
@@ -164,11 +185,11 @@ def _serve() -> None:
     os.dup2(stderr, 2)
     for descriptor in descriptors:
         os.close(descriptor)
-    arguments, environment, directory = json.loads(request)
+    command, arguments, environment, directory = json.loads(request)
     os.chdir(directory)
     os.environ.clear()
     os.environ.update(environment)
-    sys.argv[1:], sys.orig_argv[:] = arguments, [*COMMAND, *arguments]
+    sys.argv[1:], sys.orig_argv[:] = arguments, command
 
 
 def _resolve_from_file(host: str) -> list[str]:
@@ -191,9 +212,18 @@ def _report(pid: int, reports: int) -> None:
         os._exit(0)
 
 
-if __name__ == "__main__":
+def _serve_release(prelude: str) -> None:
+    exec(prelude, {})
+    import node.app  # noqa: F401
+
+    _serve()
+    runpy.run_module("node", run_name="__main__")
+
+
+def _serve_present_program() -> None:
     import node.app
     import node.cli.main
+    import node.protocols.amqp091.session.session
     import node.protocols.amqp10.session.session
     from cluster.transport import resolver
     from node.__main__ import main
@@ -202,8 +232,15 @@ if __name__ == "__main__":
     load_commands(())
 
     sys.argv[0] = node.__main__.__file__
-    gc.freeze()
     _serve()
     if HOSTS_VARIABLE in os.environ:
         resolver.resolve = _resolve_from_file
     sys.exit(main())
+
+
+if __name__ == "__main__":
+    gc.disable()  # imports make many objects and no garbage
+    if sys.argv[1]:
+        _serve_release(sys.argv[1])
+    else:
+        _serve_present_program()

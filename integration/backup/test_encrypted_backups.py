@@ -24,7 +24,7 @@ from integration.backup.commands import (
 from integration.harness import Cluster, Node
 from node.backup.catalog import Catalog
 from node.backup.targets.folder import Folder
-from tests.compatibility.releases import check_out_or_skip, program
+from tests.compatibility.releases import program_or_skip
 
 pytestmark = [pytest.mark.long, pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")]
 
@@ -93,7 +93,7 @@ def test_a_plain_backup_beside_encrypted_ones_must_be_asked_for(taken: Taken, tm
 def test_the_last_release_without_encryption_refuses_them_and_deletes_nothing(
     taken: Taken, tmp_path: Path
 ) -> None:
-    release = [sys.executable, "-P", *program(check_out_or_skip("0.5.0", tmp_path / "release"))]
+    release = [sys.executable, "-P", *program_or_skip("0.5.0")]
     target = shutil.copytree(taken.target, tmp_path / "backups")
     for arguments in (
         ("backup", target, "--url", api_url(taken.node), "--keep", "1"),

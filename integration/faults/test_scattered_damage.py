@@ -17,7 +17,7 @@ from integration.helpers.disk_damage import (
 )
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 pytestmark = [pytest.mark.long, not_relayed("it damages every replica")]
 
@@ -123,9 +123,9 @@ def test_recovery_goes_on_without_an_entry_that_is_damaged_on_all_nodes(tmp_path
 
 
 def test_peers_of_the_last_release_refill_a_replica(tmp_path: Path) -> None:
-    cluster, old = Cluster(tmp_path, settings={"shards": 1}), check_out_or_skip(NEWEST, tmp_path / "release")
+    cluster = Cluster(tmp_path, settings={"shards": 1})
     for node in cluster.nodes:
-        node.program = program(old)
+        node.program = program_or_skip(NEWEST)
     with cluster:
         fill(cluster)
         one, two, _ = cluster.nodes

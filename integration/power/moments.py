@@ -10,7 +10,7 @@ from integration.harness import ANSWER_S_MAX, HOST, PROGRAM, Node
 from integration.helpers.disk_damage import store_of
 from integration.power.rack import QUEUES, Rack
 from node.storage import fsync
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 LOAD_MESSAGES, LOAD_SIZES = 400, (10, 900, 9000, 1 << 20)
 """Together more than the journal holds, so that it is flushed into LMDB and written again."""
@@ -99,7 +99,7 @@ def join(rack: Rack, count: int) -> None:
 
 def upgrade(rack: Rack, count: int) -> None:
     nodes = rack.cluster("main", count).nodes
-    old = program(check_out_or_skip(NEWEST, rack.directory / "release"))
+    old = program_or_skip(NEWEST)
     for node in nodes:
         node.program = old
     rack.rehearse(lambda: (rack.serve(nodes), rack.publish(nodes[0])))

@@ -8,8 +8,6 @@ import contextlib
 import itertools
 import random
 import re
-import subprocess
-import sys
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -201,12 +199,7 @@ class Rack(contextlib.ExitStack):
         """Run `warren`, which must succeed. Returns what it prints."""
         words, file = [str(each) for each in arguments], self.directory / "command.log"
         with self._powered(), file.open("w") as log:
-            if self._program == PROGRAM:
-                process = fork_server.start(words, log, log)
-            else:
-                process = subprocess.Popen(
-                    [sys.executable, "-P", *self._program, *words], stdout=log, stderr=log
-                )
+            process = fork_server.start(words, log, log, program=self._program)
             self._processes.append(process)
         self.until([], lambda: self._has_ended(process), RUN_S_MAX)
         assert process.returncode == 0, f"warren {words[0]} has failed: {file.read_text()}"

@@ -8,7 +8,7 @@ import node as present
 from integration import nothing_lost
 from integration.harness import PROGRAM, READY_S_MAX, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
-from tests.compatibility.releases import check_out_or_skip, program
+from tests.compatibility.releases import program_or_skip
 
 STEP_MESSAGES = 100
 """So many messages are confirmed in each mix of old and new nodes."""
@@ -46,7 +46,7 @@ class RollingUpgrade(nothing_lost.Run):
 
 def old_cluster[C: Cluster](cluster: C, release: str) -> C:
     """Let all nodes begin with the program of a release. The first one knows no secret."""
-    old = program(check_out_or_skip(release, cluster.directory / "release"))
+    old = program_or_skip(release)
     for node in cluster.nodes:
         node.program = old
         if release == "0.1.0":

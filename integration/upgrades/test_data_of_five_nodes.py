@@ -33,18 +33,12 @@ NUMBERS = range(12)
 """With ten persistent sessions for each, every shard and every node has some."""
 
 
-@pytest.fixture(scope="module")
-def program(tmp_path_factory: pytest.TempPathFactory) -> tuple[str, ...]:
-    sources = releases.check_out_or_skip(releases.NEWEST, tmp_path_factory.mktemp("release"))
-    return releases.program(sources)
-
-
 @pytest.fixture
-def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
+def old(tmp_path: Path) -> Iterator[MqttCluster]:
     """Five nodes of the release, filled, with clients that are connected."""
     with contextlib.closing(MqttCluster(tmp_path / "old", released_mqtt.SETTINGS, nodes=5)) as cluster:
         for node in cluster.nodes:
-            node.program = program
+            node.program = releases.program_or_skip(releases.NEWEST)
         open_stream_ports(cluster)
         with cluster:
             assert cluster.nodes[0].status()["version"] != present.__version__

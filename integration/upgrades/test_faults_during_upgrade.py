@@ -28,7 +28,7 @@ from integration.nothing_lost import STILL_S, connected
 from integration.upgrades.rolling import check_upgraded, set_program, store
 from integration.upgrades.round_trips import Amqp10RoundTrips, StompRoundTrips, StreamRoundTrips, stomp_port
 from node.broker.version import Behaviour
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 SEEDS = [int(each) for each in os.environ.get("TEST_UPGRADE_SEEDS", "1 2 3 4").split()]
 PROGRESS = 10
@@ -263,7 +263,7 @@ def test_nothing_is_lost_and_the_upgrade_ends(
 ) -> None:
     """An even seed has more nodes than replicas, so that the two programs also relay for each other."""
     caplog.set_level(logging.CRITICAL, "pika")  # it logs seven lines for each refused connection
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program_or_skip(NEWEST)
     cluster = CuttableMqttCluster(tmp_path, nodes=3 if seed % 2 else 4)
     open_stream_ports(cluster)
     for node in cluster.nodes:

@@ -18,7 +18,7 @@ from integration.upgrades.rolling import KEPT, check_upgraded, old_cluster, set_
 from integration.upgrades.standby_steps import await_copy_of_now, publish
 from node.broker import version
 from node.management.view.upgrade import CURES
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program, succeed
+from tests.compatibility.releases import NEWEST, program_or_skip, succeed
 
 pytestmark = [pytest.mark.timeout(600), not_relayed("the release does not keep its shards on storage nodes")]
 
@@ -219,7 +219,7 @@ def test_backup_of_a_held_cluster_is_restored_by_either_release_and_stays_held(t
 def test_standby_of_either_release_follows_a_held_primary_and_stays_held_when_promoted(
     tmp_path: Path,
 ) -> None:
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program_or_skip(NEWEST)
     confirmed: list[bytes] = []
     with two_sites(tmp_path, with_way_back=False, program=old) as (east, west):
         switch(east, east.nodes, PROGRAM)

@@ -10,14 +10,14 @@ from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.api_responses import send
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 
 @not_relayed("the release does not keep its shards on storage nodes")
 def test_each_release_answers_the_other(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
-    old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old.program = program_or_skip(NEWEST)
     names = {node.name for node in cluster.nodes}
     with cluster:
         assert old.status()["version"] != new.status()["version"]
@@ -43,7 +43,7 @@ def test_requests_of_the_page_beside_the_last_release(tmp_path: Path) -> None:
     """Each shard gets a turn, whoever leads it."""
     cluster = Cluster(tmp_path)
     old, new, _ = cluster.nodes
-    old.program = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old.program = program_or_skip(NEWEST)
     with cluster:
         _write_conditionally(new, "users/ann", {"tags": ""}, {"tags": "monitoring"})
         _write_conditionally(new, "vhosts/shop", {"description": "a"}, {"description": "b"})

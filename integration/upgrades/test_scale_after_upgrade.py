@@ -14,7 +14,7 @@ from integration.helpers.traffic import PERSISTENT
 from integration.nothing_lost import connected
 from integration.scaling.load import Load
 from integration.upgrades.rolling import check_upgraded, old_cluster, start_new, store
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 
 def upgrade(cluster: Cluster, node: Node) -> list[Node]:
@@ -49,7 +49,7 @@ async def run(cluster: Cluster) -> None:
 @pytest.mark.long
 @pytest.mark.timeout(600)
 def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program_or_skip(NEWEST)
     cluster = Cluster(tmp_path)
     for node in cluster.nodes:
         node.program = old
@@ -85,7 +85,7 @@ def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path, release: 
 @pytest.mark.parametrize("old_names", [("n1", "n2"), ("n3",)], ids=["old sender", "old receiver"])
 def test_snapshots_pass_between_the_releases(tmp_path: Path, old_names: tuple[str, ...]) -> None:
     """The limit of the new side slows the transfer down. One shard has all queues, and so all ids and offsets."""
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program_or_skip(NEWEST)
     cluster = Cluster(tmp_path, settings={"shards": 1})
     open_stream_ports(cluster)
     for node in cluster.nodes:

@@ -10,7 +10,7 @@ from integration.nothing_lost import connected
 from integration.standby.sites import two_sites
 from integration.upgrades.standby_steps import await_copy_of_now, publish
 from node.broker.version import NEWEST as NEWEST_BEHAVIOUR
-from tests.compatibility.releases import NEWEST, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, program_or_skip
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -24,7 +24,7 @@ def upgrade(nodes: Iterable[Node]) -> None:
 
 def test_standby_follows_in_each_mix_of_the_releases_and_takes_over(tmp_path: Path) -> None:
     """The last node of the primary waits for the standby, which could not read the newer data."""
-    old = program(check_out_or_skip(NEWEST, tmp_path / "release"))
+    old = program_or_skip(NEWEST)
     confirmed: list[bytes] = []
     with two_sites(tmp_path, with_way_back=False, program=old) as (east, west):
         first, second, last = east.nodes

@@ -5,15 +5,21 @@ its reference codec, which makes the same bytes.
 """
 
 import compileall
+import contextlib
 import os
+import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+import tempfile
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
 
+from integration.fork_server import Release
+
 ROOT = Path(__file__).parents[2]
+CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "warren", "releases")
 RELEASES = {
     "0.1.0": "2e7c351aecb10ef4cbed6d60375203351477ee8f",
     "0.3.0": "b6f3c69abf0faedb6c8d7ce078fedab0b79178f8",
@@ -38,6 +44,50 @@ class NoHistory(Exception):
 
 def check_out(release: str, directory: Path, parts: Sequence[str] = PACKAGES) -> Path:
     """Write these folders of a release into a directory, and return it. Raises NoHistory."""
+    for part in parts:
+        if part in PACKAGES:
+            shutil.copytree(_compiled(release) / part, directory / part, dirs_exist_ok=True)
+        else:
+            _unpack(release, directory, [part])
+    return directory
+
+
+def check_out_or_skip(release: str, directory: Path, parts: Sequence[str] = PACKAGES) -> Path:
+    with _skipping_without_history():
+        return check_out(release, directory, parts)
+
+
+def program_or_skip(release: str) -> Release:
+    """For a test that leaves the sources as they are."""
+    with _skipping_without_history():
+        return program(_compiled(release))
+
+
+@contextlib.contextmanager
+def _skipping_without_history() -> Iterator[None]:
+    """The test fails instead if TEST_HISTORY=required, as in `make test-long`."""
+    try:
+        yield
+    except NoHistory as error:
+        if os.environ.get("TEST_HISTORY") == "required":
+            raise
+        pytest.skip(str(error))
+
+
+def _compiled(release: str) -> Path:
+    """The packages of a release. They take seconds to compile, so all tests of a machine share them."""
+    sources = CACHE / f"{RELEASES[release]}-{sys.implementation.cache_tag}"
+    if not sources.exists():
+        CACHE.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=CACHE) as name:
+            _unpack(release, draft := Path(name, "draft"), PACKAGES)
+            compileall.compile_dir(draft, quiet=1)
+            with contextlib.suppress(OSError):  # another process was faster
+                draft.rename(sources)
+    return sources
+
+
+def _unpack(release: str, directory: Path, parts: Sequence[str]) -> None:
     command = ["git", "-C", str(ROOT), "archive", RELEASES[release], *parts]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
@@ -47,24 +97,11 @@ def check_out(release: str, directory: Path, parts: Sequence[str] = PACKAGES) ->
         ) from error
     directory.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", directory], input=archive, check=True)
-    compileall.compile_dir(directory, quiet=1)  # with PYTHONDONTWRITEBYTECODE, each start would do it again
-    return directory
 
 
-def check_out_or_skip(release: str, directory: Path, parts: Sequence[str] = PACKAGES) -> Path:
-    """For a test. Without the history it is skipped; it fails if TEST_HISTORY=required, as in `make test-long`."""
-    try:
-        return check_out(release, directory, parts)
-    except NoHistory as error:
-        if os.environ.get("TEST_HISTORY") == "required":
-            raise
-        pytest.skip(str(error))
-
-
-def program(sources: Path) -> tuple[str, ...]:
+def program(sources: Path) -> Release:
     """The arguments with which Python runs the command `warren` of these sources."""
-    run = f"sys.path.insert(0, {str(sources)!r}); runpy.run_module('node', run_name='__main__')"
-    return "-c", f"import ctypes, os, runpy, sys; {_ADD_MEMFD}; {run}"
+    return Release(f"import ctypes, os, sys; {_ADD_MEMFD}; sys.path.insert(0, {str(sources)!r})")
 
 
 def succeed(program: tuple[str, ...], *arguments: object) -> str:
