@@ -18,9 +18,17 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 
 hide_own_contexts()
 
+TEST_S_MAX = 900
+"""Each wait of a test has its own deadline and says what it missed, so this limit is only the last resort."""
+
 
 @pytest.hookimpl(trylast=True)  # after `-m` and `-k` have selected
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        if item.path.is_relative_to(Path(__file__).parent):
+            own = item.get_closest_marker("timeout")
+            if own is None or 0 < own.args[0] < TEST_S_MAX:
+                item.add_marker(pytest.mark.timeout(TEST_S_MAX), append=False)
     move_to_guests(items)
 
 

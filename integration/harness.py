@@ -13,7 +13,6 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import tempfile
 import time
 import tomllib
@@ -25,6 +24,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from integration import fork_server
+from integration.fork_server import PROGRAM
 
 HOST = "127.0.0.1"
 FIRST_PORT = int(os.environ.get("TEST_PORTS", "21000"))
@@ -32,8 +32,6 @@ FIRST_PORT = int(os.environ.get("TEST_PORTS", "21000"))
 BLOCK = 30
 """Between the first ports of two clusters. `warren dev` also listens just below its first port, and 20 above it."""
 SECRET = "the-secret-of-a-test"
-PROGRAM = ("-m", "node")
-"""What a node runs, as arguments of Python."""
 IS_RELAYED = bool(os.environ.get("TEST_RELAYED"))
 """Whether every cluster keeps its shards on three further nodes, so that all clients use them through the relay."""
 RELAYED_PROGRAM = (str(Path(__file__).parent / "helpers" / "relayed_node.py"),)
@@ -42,11 +40,12 @@ NOT_FOR_STORAGE = dict.fromkeys(("amqps", "https", "metrics", "processes"))
 """Settings of a cluster that would make its storage nodes listen on ports which are not theirs."""
 DISK_ALARM = {"store_size_bytes_max": "1GiB", "disk_free_bytes_min": (1 << 30) - 1}
 """Settings with which a node has its disk alarm from the start, however large the disk is."""
-READY_S_MAX = 60.0
-END_S_MAX = 30.0
-ANSWER_S_MAX = 30.0
-"""Deadlines end a test that hangs. They say nothing about speed, so they leave room for a busy machine."""
-POLL_S = 2.0
+READY_S_MAX = 180.0
+"""A node that a busy machine has starved stands aside for up to 80 s (`RECOVERY_MS_MAX`), and is not ready so long."""
+END_S_MAX = 90.0
+ANSWER_S_MAX = 90.0
+"""Deadlines end a test that hangs, so a test that passes never waits for one. They say nothing about speed."""
+POLL_S = 10.0
 """For a question that is asked again if there is no answer."""
 BUG = re.compile(r"INTERNAL_ERROR - unexpected (?!MemoryError)")
 
@@ -101,17 +100,13 @@ class Node:
         self.home.mkdir(parents=True, exist_ok=True)
         self.paused = False
         arguments = ["serve", "--config", str(self.file)]
+        if (
+            not isinstance(self.program, fork_server.Release)
+            and "bootstrap_wait_ms" not in self.file.read_text()
+        ):
+            arguments += ["--bootstrap-wait-ms", "0"]  # it would hold up each test of a single node
         with (self.home / "warren.log").open("ab") as log:
-            if self.program == PROGRAM:
-                if "bootstrap_wait_ms" not in self.file.read_text():
-                    arguments += ["--bootstrap-wait-ms", "0"]  # it would hold up each test of a single node
-                self.process = fork_server.start(arguments, log, log, server=self.amqp)
-                return
-            self.process = subprocess.Popen(
-                [sys.executable, "-P", *self.program, *arguments],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                process_group=0,  # Ctrl-C ends the test, which then ends its nodes
-            )  # fmt: skip
+            self.process = fork_server.start(arguments, log, log, program=self.program, server=self.amqp)
 
     def kill(self) -> None:
         """SIGKILL, and wait until the process is gone."""
@@ -174,7 +169,7 @@ class Node:
             },
             method=method,
         )
-        with urllib.request.urlopen(request, timeout=30) as answer:
+        with urllib.request.urlopen(request, timeout=ANSWER_S_MAX) as answer:
             return json.loads(answer.read() or b"null")
 
     def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -402,7 +397,7 @@ class Cluster:
         named = [node for node in self.members if node.name in votes]
         return max(named, key=lambda node: votes[node.name], default=None)
 
-    def wait_leader(self, group: int, timeout_s: float = 20.0) -> Node:
+    def wait_leader(self, group: int, timeout_s: float = READY_S_MAX) -> Node:
         """The leader of a group, once there is one."""
         found = wait_for(lambda: self.leader(group), timeout_s)
         assert found is not None, f"group {group} has no leader after {timeout_s:.0f} s"
