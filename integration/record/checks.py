@@ -84,8 +84,8 @@ def _marked(marks: str) -> Iterator[Piece]:
 
 
 def _kubernetes() -> Iterator[Piece]:
-    for file in _files(KUBERNETES):
-        yield Tests(file, ["-s"], environment=ALL_CASES, paths=[file])
+    """One piece, because most scenes share a Kubernetes."""
+    yield Tests("all scenes", ["-s"], environment=ALL_CASES, paths=[KUBERNETES])
 
 
 def _planted() -> Iterator[Piece]:
