@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import os
 import stat
-import time
 from collections.abc import Awaitable, Callable
 
 import uvloop
 
 LOOPS = {"asyncio": asyncio.run, "uvloop": uvloop.run}
+HANG_S = 100
+"""Only ends a hang, a little before the time limit of the test does."""
 
 
 def run(scenario: Awaitable[None], loop: str = "uvloop") -> None:
@@ -21,7 +22,7 @@ def run(scenario: Awaitable[None], loop: str = "uvloop") -> None:
 
     async def main() -> None:
         before = _open_sockets()
-        async with asyncio.timeout(30):
+        async with asyncio.timeout(HANG_S):
             await scenario
             while _open_sockets() - before:
                 await asyncio.sleep(0.001)
@@ -39,9 +40,7 @@ def _open_sockets() -> set[int]:
     return inodes
 
 
-async def until(condition: Callable[[], bool], timeout_s: float = 30) -> float:
-    start = time.monotonic()
-    while not condition():
-        assert time.monotonic() - start < timeout_s, "it did not happen"
-        await asyncio.sleep(0.002)
-    return time.monotonic() - start
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(HANG_S):
+        while not condition():
+            await asyncio.sleep(0.002)

@@ -1,6 +1,5 @@
 """A real listener whose frontend only records its inputs."""
 
-import asyncio
 import socket
 from collections.abc import Callable
 from typing import Any, cast
@@ -12,6 +11,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.frontend import Frontend
 from node.session.interfaces import CheckLogin
+from tests.net.loops import until
 
 
 class Recorder:
@@ -107,6 +107,4 @@ class Server:
         self.wakes += 1
 
     async def until(self, condition: Callable[[], bool]) -> None:
-        async with asyncio.timeout(30):
-            while not condition():
-                await asyncio.sleep(0.005)
+        await until(condition)

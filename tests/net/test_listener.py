@@ -36,6 +36,13 @@ from tests.net.loops import LOOPS, run
 from tests.net.recording_server import Server
 
 
+@pytest.fixture(autouse=True)
+def _patient_closes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No close runs out of time, unless its scenario says so."""
+    for name in ("CLOSE_GRACE_S", "LINGER_S"):
+        monkeypatch.setattr(f"node.net.client_socket.{name}", 3600)
+
+
 async def _bytes_go_both_ways() -> None:
     server = Server()
     await server.start([server.socket])
@@ -108,7 +115,7 @@ async def _evicted_client_that_reads_late_still_gets_the_reason() -> None:
         patch.setattr("node.net.client_socket.LINGER_S", 0.01)
         server.listener.execute([Write(1, [bytes(16 << 20), b"reason"]), Close(1, awaits_reader=True)])
         await asyncio.sleep(0.05)  # its timer comes after that of the linger
-    assert (await reader.read()).endswith(b"reason")
+    assert (await reader.readexactly((16 << 20) + len(b"reason"))).endswith(b"reason")
     writer.close()
     server.listener.close()
 

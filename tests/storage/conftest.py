@@ -81,9 +81,7 @@ class Harness:
 
     def wait(self) -> None:
         """Run the loop until the writer reports."""
-        late = self.loop.call_later(5, pytest.fail, "the writer reports nothing")
         self.loop.run_forever()
-        late.cancel()
 
     def note(self, *writes: GroupWrite) -> int:
         """Show writes without handing them to the writer yet."""

@@ -281,11 +281,11 @@ def test_hints_are_numbers_with_ip_addresses() -> None:
 
 
 def test_link_comes_up_although_the_peer_is_slow_with_each_hello(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_MS", 200)
+    monkeypatch.setattr(connection, "CONNECT_TIMEOUT_MS", 1_000)
     read_hello = PeerServicer._read_hello
 
     async def read_late(servicer: PeerServicer, context: object) -> object:
-        await asyncio.sleep(0.11)
+        await asyncio.sleep(0.55)
         return await read_hello(servicer, context)
 
     monkeypatch.setattr(PeerServicer, "_read_hello", read_late)

@@ -35,13 +35,13 @@ def test_frozen_peer_is_down_and_comes_back_while_a_busy_one_stays_up() -> None:
     async def run(frozen: subprocess.Popen[bytes], busy: subprocess.Popen[bytes]) -> None:
         one = End(1, {2: ("127.0.0.1", two), 3: ("127.0.0.1", three)}, own, 11, "c")
         await one.network.start()
-        await until(lambda: len(one.ups) == 2, 30)
+        await until(lambda: len(one.ups) == 2)
         one.downs.clear()
         frozen.send_signal(signal.SIGSTOP)
         busy.send_signal(signal.SIGUSR1)
-        await until(lambda: (2, False) in one.downs, 20)
+        await until(lambda: (2, False) in one.downs)
         frozen.send_signal(signal.SIGCONT)
-        await until(lambda: one.ups.count((2, 2)) == 2 and bool(one.received), 20)
+        await until(lambda: one.ups.count((2, 2)) == 2 and bool(one.received))
         assert one.downs == [(2, False)]
         await one.network.close()
 

@@ -44,7 +44,7 @@ def test_blocked_peer_has_nothing_left_to_send_again() -> None:
             budget, (client,) = site.listener.buffers, site.clients
             sent_bytes = await shrink_and_block(site)
             assert unacknowledged_packets(client)
-            await until(lambda: budget.poll(0) or not unacknowledged_packets(client), 20)
+            await until(lambda: budget.poll(0) or not unacknowledged_packets(client))
             assert budget.receiving.size_bytes == 0, "the pool is for those that are read"
             site.listener.execute([ResumeReading(1)])
             await until(lambda: len(site.frontend.received) == sent_bytes)

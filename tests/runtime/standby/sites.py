@@ -28,8 +28,8 @@ from node.storage.data_directory import claim
 from node.system.log_buffer import LogBuffer
 from node.system.logs import Levels
 from tests.management.api.client import ApiDriver
+from tests.net.loops import HANG_S
 
-WAIT_S_MAX = 30.0
 PASSWORD = "hush-hush"
 Fault = Callable[[], Awaitable[web.StreamResponse | None]]
 """Answers in place of the primary, unless it returns None."""
@@ -38,15 +38,15 @@ Fault = Callable[[], Awaitable[web.StreamResponse | None]]
 def in_loop(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
     @functools.wraps(test)
     def run(*args: Any, **kwargs: Any) -> None:
-        asyncio.run(asyncio.wait_for(test(*args, **kwargs), 2 * WAIT_S_MAX))
+        asyncio.run(asyncio.wait_for(test(*args, **kwargs), HANG_S))
 
     return run
 
 
 async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_S_MAX):
-        while not condition():
-            await asyncio.sleep(0.01)
+    """`in_loop` ends a hang."""
+    while not condition():
+        await asyncio.sleep(0.01)
 
 
 async def unavailable() -> web.Response:

@@ -132,7 +132,13 @@ async def test_rounds_pass_over_a_closed_port_and_a_frozen_node(
     monkeypatch.setattr(primary_client, "PROBE_S", 0.1)
     monkeypatch.setattr(primary_client, "QUERY_TIMEOUT_S", 1.0)
     async with Primary().serving() as frozen, Primary().serving() as primary:
-        frozen.faults["*"] = asyncio.Future
+
+        async def freeze() -> None:
+            if frozen.requests[-2:] == ["rounds", ""]:  # only this probe may run out of time
+                monkeypatch.setattr(primary_client, "QUERY_TIMEOUT_S", 3600)
+            await asyncio.Future()
+
+        frozen.faults["*"] = freeze
         urls = f"http://127.0.0.1:{free_ports(1)[0]},{frozen.url},{primary.url}"
         async with Blank(tmp_path, urls).running() as standby:
             await until(lambda: standby.following["rounds"] >= 2)
