@@ -79,6 +79,18 @@ SAMPLE = (
     "policy: fair queue with rates",
     "bursts: queue with ten priorities",
 )
+AT_FULL_SIZE = (
+    "first use: fair queue with rates",
+    "life: queue",
+    "policy: fair queue with rates",
+    "many policies",
+    "many hashes",
+    "dead letters of one timer",
+    "move",
+    "stalled subscriber",
+    "long: queue",
+)
+"""These show that the product's own batches fit its budgets, which the other cases shrink."""
 
 
 def faults_of(case: str, monkeypatch: pytest.MonkeyPatch, *, is_full: bool = False) -> list[str]:
@@ -134,7 +146,7 @@ def test_events_keep_their_budgets(case: str, monkeypatch: pytest.MonkeyPatch) -
 
 @pytest.mark.long
 @pytest.mark.timeout(1_800)
-@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize("case", AT_FULL_SIZE)
 def test_events_keep_their_budgets_at_the_full_size(case: str, monkeypatch: pytest.MonkeyPatch) -> None:
     assert faults_of(case, monkeypatch, is_full=True) == []
 

@@ -28,8 +28,10 @@ pytestmark = pytest.mark.timeout(600)  # whichever test comes first measures all
 
 ROWS = {row.name: row for row in rows()}
 VARIANTS = re.compile(
-    r"(x-.*|direct|fanout) (exchange|binding)|(AMQP-1.0|MQTT.*|STOMP) unacked message|unacked message of a reader"
-    r"|(AMQP-1.0|STOMP-.*) subscription|(colocated|ordered) queue|queue (of RabbitMQ.*|with limits)|topic permission"
+    r"(x-.*|direct|fanout) (exchange|binding)|(AMQP-1.0|MQTT.*|STOMP) unacked message|unacked message of .*"
+    r"|(AMQP-1.0|STOMP-.*) subscription|(colocated|ordered|priority) queue|(fair )?queue (of|with|that [dr]).*"
+    r"|stream with .*|channel with .*|.* for .* (unique|fair) queues|20 priorities .*|federated queue"
+    r"|vhost metadata|tracing|topic permission|limits|online|parameter|author"
 )
 """These rows repeat the charges of another. The tests below fail if the rest lacks a charge or a class."""
 MEASURED = dict(

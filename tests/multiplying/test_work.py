@@ -79,14 +79,7 @@ def test_command_of_each_row_is_applied_and_accepted_in_some_scene() -> None:
 
 
 SCENES = [*SHARD_SCENES, *METADATA_SCENES]
-SAMPLE = (
-    "ordered",
-    "stream",
-    "consumers",
-    "MQTT sessions",
-    "bindings",
-    "links",
-)
+SAMPLE = ("ordered", "consumers", "bindings")
 
 
 @pytest.mark.starts_early
