@@ -28,6 +28,7 @@ def test_a_log_leads_to_the_state_that_it_has_always_led_to(file: Path) -> None:
     assert actual == expected
 
 
+@pytest.mark.rotates("target", 1)
 @pytest.mark.parametrize(
     ("name", "target", "as_before"),
     [
@@ -48,6 +49,7 @@ def test_a_log_notices_if_a_change_of_its_version_is_undone(
     assert replay(GROUPS[name], log) != expected
 
 
+@pytest.mark.rotates("as_before", 1)
 @pytest.mark.parametrize(
     ("target", "as_before"),
     [

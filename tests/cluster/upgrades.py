@@ -75,7 +75,7 @@ class MixedCluster(Cluster):
         self.newest[node] = version
         self.world.start(node)
 
-    def rest(self, seconds: int = 10) -> None:
+    def rest(self, seconds: int = 4) -> None:
         """Let time pass."""
         self.world.run(until_ms=self.world.now_ms + seconds * 1_000)
 

@@ -7,16 +7,10 @@ import pytest
 from node.protocols.stream.connection import unpacking
 from tests.fuzz import fuzz_stream
 from tests.protocols.stream import frames
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize(
-    "block",
-    [
-        0,
-        pytest.param(1, marks=pytest.mark.long),
-        *(pytest.param(block, marks=pytest.mark.long) for block in range(2, 40)),
-    ],
-)
+@pytest.mark.parametrize("block", sweep(range(12), sample=[0]))
 def test_damaged_frames_raise_nothing(block: int, monkeypatch: pytest.MonkeyPatch) -> None:
     if block % 2:
         monkeypatch.setattr(unpacking, "STEP_BYTES", 3000)

@@ -16,6 +16,7 @@ from tests.management.api.stored_state import nested
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready
+from tests.sweeps import sweep
 
 WITH_ARGUMENTS: list[Any] = [
     m.QueueDeclare(queue="new"),
@@ -111,9 +112,7 @@ def test_odd_method_is_no_fault_of_the_node() -> None:
                 assert 541 not in codes(client), (kind.name, name)
 
 
-@pytest.mark.parametrize(
-    "key", [key if key in ALWAYS else pytest.param(key, marks=pytest.mark.long) for key in KEYS]
-)
+@pytest.mark.parametrize("key", sweep(KEYS, sample=ALWAYS))
 def test_odd_values_are_no_fault_of_the_node(key: str) -> None:
     """Each goes into declarations, and into a message that is routed, rejected and dead-lettered."""
     broker = Loopback()

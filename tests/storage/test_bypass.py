@@ -23,6 +23,7 @@ from node.storage.lmdb.meta_table import JournalProgress
 from node.storage.log_store import LmdbStore
 from tests.storage.conftest import FIRST, MAP_BYTES, Harness, entries, entry
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
+from tests.sweeps import sweep
 
 SEGMENT_BYTES = 1 << 20
 COST_BYTES = 96 << 10
@@ -231,7 +232,7 @@ def test_flush_takes_no_entry_from_memory_that_is_not_durable(node: Harness) -> 
         assert LmdbStore(environment).data(GROUP, 1) == b"durable"
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_any_moment_leaves_a_prefix_with_all_that_was_reported(
     node: Harness, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:

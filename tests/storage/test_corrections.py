@@ -17,6 +17,7 @@ from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness
 from tests.storage.damage import flip, flip_all
 from tests.storage.flip_campaign import ALONE, MEMBER, accept, open_environment, opener_of
+from tests.sweeps import sweep
 
 SHARD = 1
 BODY, WRONG_BODY = b"<what the client has sent>", b"<what the disk made of it>"
@@ -154,7 +155,7 @@ def test_record_without_room_for_a_seal_is_intact_but_not_corrected(tmp_path: Pa
     assert found == (body if spare_bytes == 8 else None)
 
 
-@pytest.mark.parametrize("bit", range(8))
+@pytest.mark.parametrize("bit", sweep(range(8), sample=[0, 4]))
 def test_no_flipped_bit_makes_another_format(tmp_path: Path, bit: int) -> None:
     file = (store := store_with(tmp_path, "data.mdb")) / "data.mdb"
     data = file.read_bytes()

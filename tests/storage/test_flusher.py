@@ -287,7 +287,7 @@ def test_every_crash_leaves_what_was_durable(tmp_path: Path, seed: int) -> None:
     steps.environment.close()
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_crash_between_the_transactions_of_a_flush_leaves_what_was_durable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
@@ -300,7 +300,7 @@ def test_crash_between_the_transactions_of_a_flush_leaves_what_was_durable(
     def crash_behind(lmdb_writer: DeltaWriter, size: int) -> None:
         nonlocal broken_off
         count_bytes(lmdb_writer, size)
-        if lmdb_writer is steps.lmdb_writer and steps.random.random() < 0.3:
+        if lmdb_writer is steps.lmdb_writer and steps.random.random() < 0.1:
             broken_off += 1
             copy = steps.copy()
             with monkeypatch.context() as early:

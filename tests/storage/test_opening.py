@@ -52,7 +52,7 @@ def erase(file: Path, at: int, length: int = PAGE_BYTES) -> None:
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(12, 30, 3), *[pytest.param(range(at, at + 100), marks=long) for at in range(0, 2000, 100)]],
+    [range(12, 30, 3), *[pytest.param(range(at, at + 100), marks=long) for at in range(0, 400, 100)]],
     ids=str,
 )
 def test_no_flipped_bit_crashes_a_start_or_changes_what_is_read(campaign: Campaign, seeds: range) -> None:

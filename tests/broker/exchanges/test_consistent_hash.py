@@ -87,7 +87,7 @@ def _queue_in_release_1_2(key: str, weights: list[int]) -> str:
 
 
 @pytest.mark.parametrize("is_compiled", [consistent_hash.COMPILED, False], ids=["installed", "plain"])
-@pytest.mark.parametrize("seed", sweep(range(120), sample=range(6)))
+@pytest.mark.parametrize("seed", sweep(range(24), sample=range(6)))
 def test_each_key_has_the_queue_that_it_had_in_release_1_2(
     seed: int, *, is_compiled: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,6 +12,7 @@ from node.broker.queues.state.lane import BLOCK_RUNS
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed, replies
 from tests.broker.queues.replicas import Replicas
 from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.sweeps import sweep
 
 Q = 7
 AFTER_FIRST_RUN = 3
@@ -63,7 +64,7 @@ def test_read_ahead_goes_only_if_none_of_it_is_later(later: int, purged: int) ->
     assert purge(replicas, PurgeBound(0, AFTER_FIRST_RUN, 4)) == purged
 
 
-@pytest.mark.parametrize("seed", range(10))
+@pytest.mark.parametrize("seed", sweep(range(10), sample=range(3)))
 def test_result_does_not_depend_on_how_the_messages_are_packed(seed: int) -> None:
     chance = random.Random(seed)
     runs = 3 * BLOCK_RUNS

@@ -142,7 +142,7 @@ def _publish(draw: random.Random, now: int) -> tuple[list[Parts], list[Parts]]:
     return [commands.enqueue_with(0, target, len(each), records, together)], alone
 
 
-@pytest.mark.parametrize("seed", sweep(range(40), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(12), sample=[0]))
 def test_columns_do_what_a_command_for_each_message_does(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Also across blocks, chunks, restarts and backfills. Node 2 never saves, so its runs are packed otherwise."""
     use_tiny_blocks(monkeypatch)

@@ -70,6 +70,7 @@ WAYS: dict[str, Callable[[Driver], object]] = {
 }
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("kind", KINDS)
 def test_lanes_end_with_their_messages(kind: str, way: str) -> None:

@@ -12,6 +12,7 @@ from node.broker.queues.state.returned import Place
 from tests.broker.queues.driver import Driver, config, enqueue_with
 from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks
 from tests.counting import counted
+from tests.sweeps import sweep
 
 STATES = (MessageState.HELD, MessageState.READY, MessageState.DELAYED)
 KINDS = {
@@ -46,7 +47,7 @@ def disturb(driver: Driver, chance: random.Random) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), sample=[0]))
 def test_each_message_is_met_once(kind: str, seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     use_tiny_blocks(monkeypatch)
     monkeypatch.setattr(log_order, "WINDOW_RUNS_MIN", 2)

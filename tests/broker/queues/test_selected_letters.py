@@ -18,6 +18,7 @@ from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, re
 from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks, view
 from tests.broker.queues.whole_state import unbalanced
 from tests.counting import counted
+from tests.sweeps import sweep
 
 OTHER = 8
 ALL = 1 << 40
@@ -48,7 +49,7 @@ def in_several_lines(chance: random.Random) -> Driver:
     return driver
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=range(2)))
 def test_the_other_letters_keep_their_numbers_on_every_replica(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

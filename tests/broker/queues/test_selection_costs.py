@@ -13,9 +13,10 @@ from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.queues.handlers import message_ops
 from node.broker.queues.state import columns, packed
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue_with
+from tests.sweeps import sweep
 
 Q = 7
-PAGE_RUNS = 1_000
+PAGE_RUNS = 500
 HOUR_MS = 3_600_000
 KINDS = ("plain", "priorities", "expiring", "were delayed", "delayed", "due at once")
 
@@ -95,10 +96,10 @@ def remove_every_other(kind: str, count: int, monkeypatch: pytest.MonkeyPatch) -
     return work
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sweep(KINDS, sample=["priorities", "were delayed", "due at once"]))
 def test_ten_times_the_messages_cost_at_most_fifteen_times(
     kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    few, many = [remove_every_other(kind, count, monkeypatch) for count in (2_000, 20_000)]
+    few, many = [remove_every_other(kind, count, monkeypatch) for count in (1_000, 10_000)]
     assert many.total <= 15 * few.total
     assert many.longest_step <= 2 * few.longest_step

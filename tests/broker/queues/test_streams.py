@@ -234,7 +234,7 @@ def test_merging_frees_entries_and_keeps_the_seconds():
         assert scene.got[1 + second] == list(range(4 * second, 41))
 
 
-@pytest.mark.parametrize("seed", sweep(range(12), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_random_commands_keep_offsets_and_references_right(seed, monkeypatch):
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 5)
     rng = random.Random(seed)

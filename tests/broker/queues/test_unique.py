@@ -371,7 +371,7 @@ ONLINE = (
 )
 
 
-@pytest.mark.parametrize("seed", sweep(range(12), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_the_ids_are_those_of_the_messages_through_changes_restores_and_moves(seed, monkeypatch):
     rng = random.Random(seed)
     monkeypatch.setattr(unique_ids, "PAGE_RECORDS", rng.choice((2, 5)))

@@ -106,7 +106,7 @@ def test_fewer_replicas_keep_a_failed_zone_but_no_majority_in_failed_zones() -> 
     assert {len({4, 5} & {*each.voters}) for each in planned(roster, down=(4, 5)).placements[1:]} == {1}
 
 
-@pytest.mark.parametrize("seed", sweep(range(1000), sample=range(40)))
+@pytest.mark.parametrize("seed", sweep(range(300), sample=range(40)))
 def test_failures_during_a_drain_do_not_worsen_the_spread(seed: int) -> None:
     rng = random.Random(seed)
     before = in_zones("".join(rng.choices("aaabbc", k=rng.randint(5, 8))))

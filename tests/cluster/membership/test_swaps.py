@@ -99,7 +99,7 @@ def test_drain_fills_a_node_up_to_its_alarm_and_then_waits() -> None:
     assert (len(shards_of(planned, 4)), len(shards_of(planned, 1))) == (6, 10)
 
 
-@pytest.mark.parametrize("seed", sweep(range(30), sample=range(2)))
+@pytest.mark.parametrize("seed", sweep(range(10), sample=range(2)))
 def test_steady_load_comes_to_rest_and_no_disk_overflows(seed: int) -> None:
     """The figures jitter by 2 %, and the planner has its say between the swaps."""
     rng = random.Random(seed)

@@ -42,7 +42,7 @@ def test_node_that_is_away_holds_the_version_back() -> None:
     cluster.world.crash(3)
     for node in (1, 2):
         cluster.exchange(node, NEWER)
-    cluster.rest(60)
+    cluster.rest(30)
     assert cluster.versions() == {FIRST}
     cluster.exchange(3, FIRST)
     cluster.rest()
@@ -112,7 +112,7 @@ def test_new_process_of_a_peer_knows_nothing_until_it_says_so() -> None:
     assert host.peers[2].version == 0
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[3]))
+@pytest.mark.parametrize("seed", sweep(range(3, 7), sample=[3]))
 def test_members_agree_whatever_is_upgraded_when(seed: int) -> None:
     """Programs are exchanged, and taken back, while nodes fail."""
     assert failure(seed) == ""

@@ -1,7 +1,6 @@
 """The host under faults: a toy machine that lists what it was told must list it once, in order, everywhere."""
 
 import itertools
-import os
 import random
 from dataclasses import replace
 from typing import Any
@@ -335,7 +334,7 @@ def test_barrier_behind_a_command_passes_with_it() -> None:
         assert all(not passed for left, passed in reports if left)
 
 
-@pytest.mark.parametrize("seed", sweep(range(int(os.environ.get("HOST_SEEDS", "15"))), sample=[12]))
+@pytest.mark.parametrize("seed", sweep(range(10, 16), sample=[12]))
 def test_faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     """Crashes, pauses, cuts, losses and small checkpoints: never twice, never out of order, never different."""
     import cluster.replication.compactor

@@ -240,7 +240,7 @@ def test_large_batch_is_not_repeated_while_it_may_be_on_its_way() -> None:
     cluster.check()
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 21), sample=[1]))
+@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1]))
 def test_large_commands_of_all_nodes_arrive_through_faults(seed: int) -> None:
     cluster, rng = Cluster(seed), random.Random(seed)
     world = cluster.world

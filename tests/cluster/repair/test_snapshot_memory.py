@@ -25,6 +25,7 @@ from tests.cluster.repair.scenes import (
     small_limits,  # noqa: F401
 )
 from tests.sim.disk import Disk
+from tests.sweeps import sweep
 
 ROWS = 60
 """Of each state. A row fills a part."""
@@ -146,7 +147,7 @@ def test_a_lagging_replica_frees_its_old_state_before_it_loads_the_new_one(
     assert old_states == [{}]
 
 
-@pytest.mark.parametrize("turns", range(8))
+@pytest.mark.parametrize("turns", sweep(range(8), sample=[1, 4, 7]))
 def test_a_crash_at_the_end_of_a_copy_leaves_the_old_state_or_the_new_one(turns: int) -> None:
     copy = lagging_copy()
     old_count = len(copy.hosts[LATE].groups[1].machine.live())

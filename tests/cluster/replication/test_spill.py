@@ -10,13 +10,14 @@ from cluster.interfaces import LostEntry
 from cluster.replication.spill import PAGE_BYTES, SpilledEntries
 from cluster.types import BATCH, Entry
 from tests.sim.spill_file import SimSpillFile
+from tests.sweeps import sweep
 
 
 def entry(index: int, data: bytes) -> Entry:
     return Entry(index, 0, BATCH, 1_700_000_000_000 + index, data)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_it_behaves_as_a_dict_of_entries(seed: int) -> None:
     rng, file = random.Random(seed), SimSpillFile()
     spilled, model = SpilledEntries(file), dict[int, Entry]()

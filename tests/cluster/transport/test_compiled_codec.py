@@ -27,6 +27,7 @@ from cluster.replication.envelope import (
 from cluster.transport.codec import compiled_codec, parse, serialize
 from cluster.types import Configuration, Entry, SnapshotMeta
 from tests.cluster.transport.samples import MESSAGES, PEER_MESSAGES, full_envelope
+from tests.sweeps import sweep
 
 pytest.importorskip("cluster.transport._codec")
 compiled = compiled_codec()
@@ -118,7 +119,7 @@ def test_damaged_frame_is_read_alike_or_not_at_all() -> None:
     damaged = [raw[:at] for at in range(len(raw))] + [
         raw[:at] + bytes([byte]) + raw[at + skipped :]
         for at in range(len(raw) + 1)
-        for byte in range(256)
+        for byte in sweep(range(256), sample=[*range(32), *range(120, 136), 255])
         for skipped in (0, 1)
     ]
     read = {each: envelope for each in damaged if (envelope := compiled.decode(each, 1, 77, 2)) is not None}

@@ -6,6 +6,7 @@ import pytest
 
 from node.net.buffers.kernel import BASE_BYTES
 from node.net.buffers.pool import GROWTH_FACTOR, IDLE_S, PERIOD_S, Buffer, Pool
+from tests.sweeps import sweep
 
 POOL_BYTES = 32 << 20
 LARGEST_BYTES = 6 << 20
@@ -99,7 +100,7 @@ def test_buffers_follow_a_smaller_limit() -> None:
     assert scene.pool.size_bytes <= scene.pool.bytes_max
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), sample=[0]))
 def test_sizes_never_exceed_the_pool_and_return_with_their_sockets(seed: int) -> None:
     scene, present, dice = Scene(), peers(1), random.Random(seed)
     for _ in range(40):

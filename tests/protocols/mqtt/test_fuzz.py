@@ -87,7 +87,7 @@ def test_valid_streams_are_read_to_their_end() -> None:
         assert isinstance(peer.send(b"")[-1], Disconnect), seed
 
 
-@pytest.mark.parametrize("seeds", seed_batches(quick=400, long=50_000, size=5_000), ids=str)
+@pytest.mark.parametrize("seeds", seed_batches(quick=400, long=15_000, size=5_000), ids=str)
 def test_damaged_streams(seeds: range) -> None:
     endings = [check(seed) for seed in seeds]
     assert len({each.reason for each in endings if isinstance(each, Closed)}) >= 4

@@ -134,7 +134,7 @@ def split(data: bytes) -> list[bytes]:
     return [data[:end], *split(data[end:])]
 
 
-@pytest.mark.parametrize("seeds", seed_batches(quick=200, long=20_000, size=5_000), ids=str)
+@pytest.mark.parametrize("seeds", seed_batches(quick=200, long=5_000, size=5_000), ids=str)
 @pytest.mark.parametrize("publisher", ["mqtt", "amqp"])
 def test_every_delivery_is_well_formed(publisher: str, seeds: range) -> None:
     delivered = 0

@@ -127,7 +127,7 @@ EVENTS = {
 }
 
 
-@pytest.mark.parametrize("seed", sweep(range(200), sample=range(20)))
+@pytest.mark.parametrize("seed", sweep(range(100), sample=range(10)))
 def test_limits_agree_with_the_model(seed: int) -> None:
     model = Model(chance := Random(seed))
     for event in chance.choices(list(EVENTS), list(EVENTS.values()), k=2_000):

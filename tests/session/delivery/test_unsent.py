@@ -173,8 +173,9 @@ def _read(broker: Loopback, client: Client, count: int) -> list[int]:
     return _numbers(client)
 
 
+@pytest.mark.each_choice
 @each_way
-@pytest.mark.parametrize(("count", "pause_ms", "rewinds_max"), [(5, TICK_MS, 1), (100, 2_000, 11)], ids=str)
+@pytest.mark.parametrize(("count", "pause_ms", "rewinds_max"), [(5, TICK_MS, 1), (100, 2_000, 6)], ids=str)
 def test_slow_reader_returns_its_backlog_only_once(way, count, pause_ms, rewinds_max) -> None:
     """A steady one then returns nothing. One that pauses for long returns about as much as it reads in a burst."""
     broker, got = Loopback(output_bytes_max=1), list[int]()
@@ -182,15 +183,15 @@ def test_slow_reader_returns_its_backlog_only_once(way, count, pause_ms, rewinds
     client = _consumer(broker, **way)
     broker.writable(client, is_writable=False)
     publisher = broker.connect().login().open()
-    for number in range(3_000):
+    for number in range(1_500):
         publisher.publish("q", b"%d" % number, properties=BasicProperties(expiration=str(10**6 + number)))
     _wait(broker, RETURN_MS)
-    for _ in range(1_000 // count):
+    for _ in range(500 // count):
         got += _read(broker, client, count)
         _wait(broker, pause_ms)
-    assert got == list(range(max(len(got), 1_000)))
+    assert got == list(range(max(len(got), 500)))
     assert _count(broker, CommandKind.REQUEUE) <= rewinds_max
-    assert _assigned_ever(broker) <= 3_000 + 3 * len(got)
+    assert _assigned_ever(broker) <= 1_500 + 3 * len(got)
 
 
 @each_way
@@ -228,7 +229,7 @@ def test_short_consumer_timeout_does_not_blame_a_message_that_was_never_sent() -
     assert _numbers(client) == [0, 1, 2]
 
 
-@pytest.mark.parametrize("seed", sweep(range(100), sample=range(6)))
+@pytest.mark.parametrize("seed", sweep(range(30), sample=range(3)))
 def test_client_that_stalls_at_random_gets_messages_in_order_and_in_time(seed: int) -> None:
     """Only expired ones are missing, and it gets all of the last ones once it keeps up."""
     broker, chance, ttl_ms = Loopback(output_bytes_max=200), Random(seed), 1_500

@@ -69,6 +69,7 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("node", [1, 2], ids=["own", "peer"])
 @pytest.mark.parametrize("stays", [False, True], ids=["ends", "stays"])
 def test_request_waits_while_a_new_alarm_is_provisional(node: int, stays: bool) -> None:

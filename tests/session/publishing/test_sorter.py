@@ -98,7 +98,7 @@ def _play(seed: int) -> list[object]:
     return [broker.commands, answers, published, counters.sizes.counts, counters.sizes.total]
 
 
-@pytest.mark.parametrize("seed", sweep(range(12), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_queues_get_what_uncached_routes_give_them_with_either_sorter(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

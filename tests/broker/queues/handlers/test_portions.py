@@ -111,6 +111,7 @@ def test_lost_node_keeps_its_deliveries_while_the_queue_waits_for_it() -> None:
     assert shard.machine.counts(Q) == (0, HELD, 0)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("end", ["ack", "close", "deletion"])
 @pytest.mark.parametrize("early_steps", [1, 2, 100])
 def test_rows_that_a_checkpoint_took_early_add_up_although_commands_follow(

@@ -14,6 +14,7 @@ from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue, enqueue_with, replies
 from tests.broker.queues.whole_state import unbalanced
+from tests.sweeps import examples
 
 ORDER = Delivery(uid=7, consumer=1, id=1)
 
@@ -71,11 +72,11 @@ def _random_messages(rng: random.Random) -> commands.Parts:
 
 @pytest.mark.parametrize(
     "rules",
-    [pytest.param({}, marks=pytest.mark.long), {"x_message_deduplication": True}, {"x_message_ttl": 0}],
+    [{}, {"x_message_deduplication": True}, {"x_message_ttl": 0}],
 )
 def test_commit_is_refused_exactly_if_one_of_its_messages_would_be(rules: dict[str, object]) -> None:
     outcomes = set()
-    for seed in range(150):
+    for seed in range(examples(150)):
         rng = random.Random(seed)
         limit = rng.choice(({"x_max_length": rng.randint(0, 4)}, {"x_max_length_bytes": rng.randint(0, 12)}))
         prefetch, earlier = rng.choice((None, None, 1, 2, 0)), _random_messages(rng)
@@ -131,7 +132,7 @@ def test_commit_to_an_empty_queue_counts_on_consumers_only_for_what_they_get(
     rules: dict[str, object],
 ) -> None:
     outcomes = set()
-    for seed in range(60):
+    for seed in range(examples(80)):
         alone, together, answers = Driver(), Driver(), []
         for driver in (alone, together):
             rng = random.Random(seed)

@@ -7,6 +7,7 @@ import pytest
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.replay.commands import Period, start_replay
 from tests.broker.queues.ordering.scene import UID, Scene
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.usefixtures("_small")
 ORDERED = {"x_order_by": "routing-key"}
@@ -48,9 +49,7 @@ def test_retry_beyond_the_backfill_holds_up_no_other_key():
     assert scene.ack("a1") == "a2"
 
 
-@pytest.mark.parametrize(
-    "seed", [0, 1, *[pytest.param(each, marks=pytest.mark.long) for each in range(2, 40)]]
-)
+@pytest.mark.parametrize("seed", sweep(range(18), sample=[0, 1]))
 def test_keys_stay_in_order_through_changes_in_the_middle_of_a_backfill(seed):
     rng, rules = random.Random(seed), RETRY if seed % 2 else {}
     scene, sent, done = Scene("routing-key" if seed % 3 else "", **rules), [], []

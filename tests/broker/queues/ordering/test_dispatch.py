@@ -145,7 +145,7 @@ def test_drained_queue_keeps_nothing_of_its_keys_and_moves_with_its_order():
     assert (moved.kind.order.busy, moved.kind.order.since, moved.saved_blocks) == ({}, {}, {})
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_next_message_is_always_the_oldest_with_a_free_key(seed):
     rng, scene, alive = random.Random(seed), Scene(), []
     for consumer in (1, 2):

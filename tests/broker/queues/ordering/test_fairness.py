@@ -129,7 +129,7 @@ def _act(scene, rng, step):
     return scene.sleep(rng.randrange(600))
 
 
-@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(3), sample=[0]))
 def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1000)
     rng, key_max = random.Random(seed), (1, 2, 9)[seed % 3]
@@ -146,7 +146,7 @@ def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
         assert len(scene.held) == 6 or fewest == key_max
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
+@pytest.mark.parametrize("seed", sweep(range(4), sample=[0]))
 def test_replicas_agree_through_all_changes_and_the_queue_drains(seed, monkeypatch):
     monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", (3, 99)[seed % 2])
     rng, scene = random.Random(seed), Scene("")

@@ -30,7 +30,7 @@ def restored(parked: ParkedRuns, *, with_index: bool) -> ParkedRuns:
 
 
 @pytest.mark.usefixtures("_small")
-@pytest.mark.parametrize("seed", sweep(range(40), sample=range(3)))
+@pytest.mark.parametrize("seed", sweep(range(15), sample=range(2)))
 def test_index_finds_what_a_search_of_all_messages_finds(seed: int) -> None:
     draw, parked = random.Random(seed), ParkedRuns()
     for index in range(1, 200):

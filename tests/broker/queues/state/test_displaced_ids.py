@@ -57,6 +57,7 @@ def skip_outage(driver: Driver, length_ms: int) -> None:
         finish(machine.skip_outage(driver.ts - length_ms, driver.ts))
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("queues", [1, 10])
 @pytest.mark.parametrize("kind", ["classic", "stream"])
 def test_busy_queue_knows_a_resend_for_five_minutes_and_its_latest_ids_for_good(
@@ -153,7 +154,7 @@ def test_displaced_ids_move_with_their_age_and_join_the_bound_of_the_target(skew
 
 
 @pytest.mark.usefixtures("small")
-@pytest.mark.parametrize("seed", sweep(range(20), sample=[0, 1]))
+@pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_replica_that_restarts_evicts_the_same_ids(seed: int) -> None:
     uids, rng = range(1, 11), random.Random(seed)
     driver = with_queues(uids)

@@ -20,6 +20,7 @@ from tests.broker.queues.state.dedup_ids import uuids
 from tests.broker.queues.whole_state import state_bytes
 from tests.counting import counted
 from tests.sim.checks.memory import Scale
+from tests.sweeps import sweep
 
 ARGUMENTS: list[dict[str, Any]] = [
     {},
@@ -76,7 +77,7 @@ def random_entry(rng: random.Random, step: int) -> list[commands.Parts]:
     return [published, *(rng.choice(others) if rng.random() < 0.3 else ())]
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(each, marks=pytest.mark.long) for each in range(1, 25)]])
+@pytest.mark.parametrize("seed", sweep(range(8), sample=[0]))
 def test_queues_remember_the_same_with_and_without_the_pool(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

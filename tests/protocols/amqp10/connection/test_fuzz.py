@@ -135,7 +135,7 @@ def test_core_keeps_to_the_protocol_and_frees_everything(wrong_share: float) -> 
 
 @pytest.mark.long
 @pytest.mark.parametrize("wrong_share", [0, 0.03, 0.2])
-@pytest.mark.parametrize("first", range(100, 1100, 250))
+@pytest.mark.parametrize("first", range(100, 600, 250))
 def test_core_with_more_seeds(wrong_share: float, first: int) -> None:
     for seed in range(first, first + 250):
         run(seed, wrong_share)

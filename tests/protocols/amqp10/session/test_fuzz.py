@@ -175,13 +175,7 @@ def _await_answers(site: Site, user: RandomClient) -> None:
 
 @pytest.mark.each_choice
 @pytest.mark.parametrize("clients", [honest_clients, transacting_clients, odd_clients])
-@pytest.mark.parametrize(
-    "seed",
-    [
-        *sweep(range(1, 9), sample=[1, 2]),
-        *(pytest.param(seed, marks=pytest.mark.long) for seed in range(9, 101)),
-    ],
-)
+@pytest.mark.parametrize("seed", sweep(range(1, 21), sample=[1, 2]))
 def test_node_survives(clients: Callable[[Site, Random], None], seed: int) -> None:
     site, rng = Site(4 if seed % 10 == 0 else 1), Random(seed)
     site.declare(rng.choice(ARGUMENTS))

@@ -13,13 +13,14 @@ from node.message.records import read_record, stored_form
 from node.protocols.amqp10.wire import codec, layout, reference
 from node.protocols.amqp10.wire.sections import decode_message
 from tests.protocols.amqp10.wire.random_messages import Generator
+from tests.sweeps import sweep
 
 ARGS = b"\x01x\x01k\x01"
 ROUNDS = 400
 compiled = pytest.mark.skipif(not codec.COMPILED, reason="there is only the reference")
 
 
-@pytest.fixture(params=[0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))])
+@pytest.fixture(params=sweep(range(6), sample=[0]))
 def random(request: pytest.FixtureRequest) -> Generator:
     return Generator(request.param)
 

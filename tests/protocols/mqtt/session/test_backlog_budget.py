@@ -37,6 +37,7 @@ def resumed(device: Device) -> list[int] | None:
     return [each.payload[0] for each in packets] if device.socket.is_open else None
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("qos", [0, 1])
 @pytest.mark.parametrize("stalled_qos", [0, 1])
 @pytest.mark.parametrize(("stalled_count", "each_count"), [(1, 17), (3, 7), (15, 3), (30, 2)])

@@ -53,6 +53,7 @@ def test_limit_that_is_set_counts_for_qos_0_too(monkeypatch: pytest.MonkeyPatch)
     assert fleet.persistent("d").messages() == [("t", b"2"), ("t", b"3")]
 
 
+@pytest.mark.each_choice
 @filters
 @pytest.mark.parametrize(("stored", "expected"), [(FORMER_MESSAGES_MAX, -1), (1_000, 1_000)])
 def test_default_limit_of_release_1_2_is_lifted(topic_filter: str, stored: int, expected: int) -> None:

@@ -19,6 +19,7 @@ def add_owner(fleet: Fleet, name: str, queues: str = "") -> dict[str, Any]:
     return add_user(fleet, name, allowed=f"^(amq|mqtt-subscription-{name}-{queues})")
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_clean", [True, False])
 @pytest.mark.parametrize("is_connected", [True, False])
 def test_user_with_the_permission_displaces_one_without(

@@ -36,6 +36,7 @@ def outage(fleet: Fleet) -> None:
     fleet.wait(GRACE_MS // 2)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("fail", [crash, outage])
 @pytest.mark.parametrize(("is_back", "expected"), [(True, b"online"), (False, b"offline")])
 def test_will_of_a_dead_node_replaces_only_older_messages(

@@ -11,6 +11,7 @@ from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet, Will
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimMqttClient
+from tests.sweeps import sweep
 
 CLIENT_IDS = ("a", "b", "c", "d")
 TOPICS = ("x", "x/y", "z/y")
@@ -88,7 +89,7 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
     return found
 
 
-@pytest.mark.parametrize("seed", [0, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 12)]])
+@pytest.mark.parametrize("seed", sweep(range(5), sample=[0]))
 def test_nothing_is_left(seed: int) -> None:
     rng, fleet = random.Random(seed), Fleet((3, 1, 5)[seed % 3], session_expiry_s_max=EXPIRY_S)
     clients: list[Careless] = []

@@ -78,6 +78,7 @@ def test_amqp_cannot_name_a_forbidden_topic_in_a_header(fleet: Fleet) -> None:
     assert is_refused(events) and topics(watcher) == ["phones/guest/lee.x"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_direct", [True, False], ids=["queue", "exchange"])
 @pytest.mark.parametrize(
     ("pattern", "key", "expected"),
@@ -232,6 +233,7 @@ def test_names_of_subscriptions_are_no_way_around_a_topic_permission(
     )
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("header", ["x-mqtt-replay-id", "x-mqtt-share"])
 @pytest.mark.parametrize("qos", [0, 1])
 def test_no_header_gives_a_delivery_more_than_its_subscription(fleet: Fleet, header: str, qos: int) -> None:

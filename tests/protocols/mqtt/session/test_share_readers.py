@@ -147,6 +147,7 @@ def test_what_was_handed_over_keeps_to_the_qos_of_a_share_that_was_left(fleet: F
     assert [each.qos for each in (first, *device.send(wire.ack("PUBACK", first.packet_id)))] == [1, 1]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_persistent", [False, True])
 @pytest.mark.parametrize("stall", ["reads nothing", "acknowledges nothing"])
 def test_stalled_member_that_alone_may_read_many_messages_blocks_nobody(

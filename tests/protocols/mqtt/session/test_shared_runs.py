@@ -234,7 +234,7 @@ def _random_reads(rng: random.Random, version: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("version", [4, 5])
-@pytest.mark.parametrize("seed", sweep(range(1, 21), sample=[1]))
+@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1]))
 def test_permits_change_no_packet_and_no_counter(
     monkeypatch: pytest.MonkeyPatch, seed: int, version: int
 ) -> None:

@@ -23,6 +23,7 @@ def moving(peer: Peer, halt: str):
     return cutover(peer.broker, peer.broker.cores[1].metadata.topology.queue(VHOST, "s").uid, halt)
 
 
+@pytest.mark.each_choice
 @EACH_HALT
 @pytest.mark.parametrize("properties", [{}, {"filter.0": "a"}])
 def test_chunks_that_wait_for_credit_stay_the_same(peer: Peer, halt: str, properties: dict[str, str]) -> None:

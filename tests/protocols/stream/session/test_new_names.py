@@ -57,6 +57,7 @@ def test_known_name_takes_the_last_offset_of_a_client_that_has_gone_during_an_al
     assert offsets(peer.broker) == {b"old": 2}
 
 
+@pytest.mark.each_choice
 @pytest.mark.usefixtures("_anywhere")
 @pytest.mark.parametrize("is_subscribed", [True, False])
 @pytest.mark.parametrize("farewell", [f.close(1), b""], ids=["Close", "none"])

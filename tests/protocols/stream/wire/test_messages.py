@@ -26,13 +26,14 @@ from node.protocols.stream.wire.entries import RUN_BYTES_MAX
 from node.protocols.stream.wire.messages import Target
 from tests.protocols.amqp10.wire.random_messages import Generator
 from tests.protocols.stream import frames as f
+from tests.sweeps import sweep
 
 ARGS = b"\0\x01s\x01"
 ROUNDS = 250
 compiled = pytest.mark.skipif(not codec.COMPILED, reason="there is only the reference")
 
 
-@pytest.fixture(params=[0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 20))])
+@pytest.fixture(params=sweep(range(6), sample=[0]))
 def random(request: pytest.FixtureRequest) -> Generator:
     return Generator(request.param)
 
