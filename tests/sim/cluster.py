@@ -43,6 +43,7 @@ from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
 from tests.sim.checks.metadata import MetadataChecks
+from tests.sim.checks.prefetch import PrefetchClient
 from tests.sim.checks.read_gate import ReadGateChecks
 from tests.sim.checks.requests import Requests
 from tests.sim.disk import Disk
@@ -90,10 +91,6 @@ class SimClient(SimSocket):
             elif self.is_open:
                 self.on_event(event)
         self.flush()
-
-
-def _plain_amqp_client(socket: SimSocket) -> AmqpClient:
-    return AmqpClient(frame_max=socket.cluster.limits.frame_max)
 
 
 class SimMqttClient(SimSocket):
@@ -216,7 +213,7 @@ class SimCluster:
         self.spill_files: dict[int, SimSpillFile] = {}
         self.clients: dict[tuple[int, int], SimSocket] = {}
         self.requests = Requests()
-        self.amqp_client_for: Callable[[SimSocket], AmqpClient] = _plain_amqp_client
+        self.amqp_client_for: Callable[[SimSocket], AmqpClient] = PrefetchClient
         self._conns = 0
         self._started: set[int] = set()
         self.programs: dict[int, int] = {}  # by node: the version of its later processes, if not the newest

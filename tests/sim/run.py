@@ -26,6 +26,7 @@ from tests.sim.checks.history import History, Message, Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.checks.members import MemberChecks
 from tests.sim.checks.memory import Weighings
+from tests.sim.checks.prefetch import PrefetchChecks
 from tests.sim.checks.queues import QueueChecks, audit
 from tests.sim.checks.raft import RaftChecks
 from tests.sim.checks.relay import RelayChecks
@@ -273,7 +274,8 @@ class Run:
     def _watch(self) -> None:
         self.model = LogModel(self.world, self.cluster.first_roster)
         self.raft_checks = RaftChecks(self.world, self.model)
-        self.queue_checks = QueueChecks(self.model)
+        self.prefetch_checks = PrefetchChecks(self.cluster)
+        self.queue_checks = QueueChecks(self.model, self.prefetch_checks)
         self.history.is_known = self._is_known
         self.history.is_taken_over = self._is_taken_over
         self.member_checks = MemberChecks(self)

@@ -42,7 +42,7 @@ class Workers(Part):
         self._worker_count = rng.choice((2, 4, 8))
 
     def watch(self) -> None:
-        self.run.queue_checks.has_steady_windows = False
+        self.run.prefetch_checks.has_steady_windows = False
 
     def queues(self) -> dict[str, Table]:
         return self._arguments

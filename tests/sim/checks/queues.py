@@ -9,12 +9,10 @@ from cluster.interfaces import GroupWrite
 from cluster.replication import checkpoint
 from cluster.replication.group import Group
 from cluster.types import Entry
-from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
 from node.broker.queues.ordering.key_order import KeyBackfill
 from node.broker.queues.ordering.kind import order_of
-from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
     COUNT,
@@ -34,6 +32,7 @@ from tests.node.parts import groups_of, replica_at
 from tests.sim.checks.history import Violation
 from tests.sim.checks.hollow import serves
 from tests.sim.checks.log_model import LogModel
+from tests.sim.checks.prefetch import PrefetchChecks
 from tests.sim.world import SimNode
 
 AUDIT_EVERY = 16
@@ -43,16 +42,14 @@ AUDIT_EVERY = 16
 class QueueChecks:
     """Call `check` when a group of a node has moved, `audit` at the end."""
 
-    def __init__(self, model: LogModel) -> None:
-        self.model = model
+    def __init__(self, model: LogModel, prefetch: PrefetchChecks) -> None:
+        self.model, self._prefetch = model, prefetch
         self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
         self._foremost: dict[int, tuple[int, set[int]]] = {}  # group: highest applied, the live entries there
         self._whole: dict[tuple[int, int, int], Entry] = {}  # by group, index and term
         self._changes: dict[tuple[int, int], int] = {}
         self._saved: dict[tuple[int, int, int], set[int]] = {}  # live entries, by node, boot and group
-        self.has_steady_windows = True  # False: one may open and close again between two checks
-        self._open_windows: dict[tuple[int, ConsumerKey, int], int] = {}  # by queue, consumer and its number
 
     def note_entries(self, _sim: SimNode, turn: Any) -> None:
         """Call this before the turn is carried out: a process that crashes in it may still have written them."""
@@ -104,28 +101,9 @@ class QueueChecks:
         if isinstance(machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
             _balance(f"n{sim.id} g{group.id}", machine)
-            if self.has_steady_windows:
-                self._prefetch(f"n{sim.id} g{group.id}", machine)
+            self._prefetch.check(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
                 audit(f"n{sim.id} g{group.id}", machine)
-
-    def _prefetch(self, who: str, machine: QueueMachine) -> None:
-        """Check that no consumer holds more than its window. During a cancel, the window before the cancel counts.
-
-        A link inherits what its earlier consumers held, so the widest of their windows counts.
-        """
-        for consumer, queue in machine._engine.consumers.by_key.values():
-            key = (queue.uid, consumer.key, consumer.number)
-            if consumer.link:
-                key = (queue.uid, (0, consumer.link), 0)
-                self._open_windows[key] = max(self._open_windows.get(key, 0), consumer.window)
-            elif consumer.window:
-                self._open_windows[key] = consumer.window
-            else:  # if it is new, it was attached, served and closed since the last check
-                self._open_windows.setdefault(key, consumer.unacked)
-            # Messages may still lie ahead that were assigned before fewer were to.
-            if consumer.attached and consumer.unacked > self._open_windows[key] + read_ahead.READ_AHEAD_MAX:
-                raise Violation("prefetch", f"{who} {consumer.key} holds {consumer.unacked}")
 
     def _bodies(self, sim: SimNode, group: Group) -> None:
         """Every live message can be read.

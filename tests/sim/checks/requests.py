@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
-from tests.amqp_client import PERSISTENT, AmqpClient, ClientEvent, Received, Replied
+from tests.amqp_client import PERSISTENT, ClientEvent, Received, Replied
+from tests.sim.checks.prefetch import PrefetchClient
 from tests.sim.sockets import SimSocket
 
 
@@ -107,11 +108,11 @@ class _Channel:
     declarations: deque[Moment] = field(default_factory=deque)  # that await their answers
 
 
-class RecordingClient(AmqpClient):
+class RecordingClient(PrefetchClient):
     """Notes each method by which a message may leave a queue."""
 
     def __init__(self, requests: Requests, now: Callable[[], Moment], socket: SimSocket) -> None:
-        super().__init__(frame_max=socket.cluster.limits.frame_max)
+        super().__init__(socket)
         self._requests, self._now, self._socket = requests, now, socket
         self._channels: defaultdict[int, _Channel] = defaultdict(_Channel)
 

@@ -125,7 +125,7 @@ class SmallMemory(Part):
         limits.connection_bytes_max = limits.output_bytes_max = (8 << 20) // SCALE
 
     def watch(self) -> None:
-        self.run.queue_checks.has_steady_windows = False  # they follow the room
+        self.run.prefetch_checks.has_steady_windows = False  # they follow the room
 
     def prepare(self) -> None:
         self._declare()

@@ -35,12 +35,14 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
 from node.protocols.amqp091.session.channel import AmqpChannel
+from node.session.channels import consume
 from node.session.channels.channel import ClientChannel
 from node.session.flow_control.held_input import HeldInput
 from node.session.publishing.receipt import Receipt
 from node.session.publishing.route_cache import RoutePlan
 from node.session.topology.metadata_sync import MetadataSync
 from tests.cluster.raft.mutants import Mutant, after
+from tests.sim.mutants.members import found_as
 from tests.sim.world import SimNode, World
 
 Patch = pytest.MonkeyPatch
@@ -381,6 +383,12 @@ def windows_are_passed_by_one(patch: Patch) -> None:
     patch.setattr(fifo, "assign", assign)
 
 
+@found_as("prefetch")
+def the_group_is_not_told_the_prefetch(patch: Patch) -> None:
+    """The node still sends no more than the prefetch, and keeps the rest of the queue from all other consumers."""
+    patch.setattr(consume, "window_of", lambda *_: 0)
+
+
 def a_settled_range_is_one_too_long(patch: Patch) -> None:
     """Acks up to n settle n + 1 as well."""
     original = consumer.Consumer.release
@@ -480,6 +488,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (unknown_commands_are_passed_over, 4),
     (returned_messages_go_to_the_end, 1),
     (windows_are_passed_by_one, 3),
+    (the_group_is_not_told_the_prefetch, 3),
     (a_settled_range_is_one_too_long, 3),
     (confirm_comes_before_commit, 1),
     (confirm_comes_with_the_first_group, 3),

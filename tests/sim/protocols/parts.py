@@ -29,7 +29,7 @@ class Amqp10(Part):
 
     def cast(self) -> list[Actor]:
         run = self.run
-        run.queue_checks.has_steady_windows = False  # `_within_windows` checks them
+        run.prefetch_checks.has_steady_windows = False  # `_within_windows` checks them
         self._sender = amqp10.Sender(run)
         self._steady = [amqp10.Puller(run, node=node) for node in run.world.nodes if run.mode == "liveness"]
         queues = ("q0", "q1", "q1", "f0", "n0", *run.sources[:1])
