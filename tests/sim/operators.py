@@ -18,7 +18,6 @@ from node.core import NodeCore
 from node.session.pending_requests import Script, Task
 from tests.node.parts import handles_of, host_of, requests_of
 from tests.sim.checks.history import Violation
-from tests.sim.features.retries import POISONED
 from tests.sim.part import Part
 from tests.sim.world import SimNode
 
@@ -172,17 +171,12 @@ class Policies(Part):
         self.run.changes["policies for all queues"] += isinstance(reply, PolicyChanged) and is_for_all
 
     def _pattern_for_all(self, definition: dict[str, Any]) -> str:
-        """A policy overrides the arguments of a stream, so it spares those whose own limit it would lift.
-
-        And under any delivery limit, however high, a poison message keeps its place, which its worker would notice.
-        """
+        """A policy overrides the arguments of a stream, so it spares those whose own limit it would lift."""
         spared = [
             name
             for name, own in self.run.arguments.items()
             if own.get("x-queue-type") == "stream" and any(f"x-{key}" in own for key in definition)
         ]
-        if "delivery-limit" in definition:
-            spared.append(POISONED)
         return f"^(?!(?:{'|'.join(spared)})$)" if spared else ".*"
 
     def calm_down(self) -> None:

@@ -1,15 +1,20 @@
 """A limit of deliveries: each that fails is counted, whoever leads, and after so many the message is a dead letter.
 
-A quorum queue without a limit keeps such a message, and lets the others pass.
+A quorum queue without a limit keeps such a message, and lets the others pass. Under any limit it keeps its place.
 """
 
 import random
+import re
 from collections import Counter
 from typing import TYPE_CHECKING, Any
 
+from cluster.types import METADATA_GROUP
+from node.broker.argument_tables import decode_table
+from node.broker.metadata.policies.policy import Policy
 from node.broker.queues.state.poison import POISON_FAILURES_MIN
 from node.message.field_types import Table
 from tests.amqp_client import ClientEvent, Received
+from tests.node.parts import replica_at
 from tests.sim.checks.history import Message, require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer, Publisher
 from tests.sim.features.base import FeaturePublisher, Plain, properties_of
@@ -57,20 +62,48 @@ class Retries(Plain):
         if self._has_poison:
             self._worker = PoisonedWorker(self.run)
         return [
-            *([BriefPublisher(self.run), self._worker] if self._has_poison else []),
+            *([BriefPublisher(self.run, POISONED_MESSAGES), self._worker] if self._has_poison else []),
             FeaturePublisher(self),
             *[RequeueingConsumer(self.run, f"consumer{number}-retry", self.name) for number in "12"],
             *([NackingConsumer(self)] if self.has_unlimited_returns else []),
         ]
 
     def settle(self) -> None:
-        if not self._has_poison:
-            return
-        worker = self._worker
-        limit = worker.failures + POISON_RETURNS_MAX
-        self.run.until(lambda: not worker.waiting() or worker.failures > limit, f"{POISONED} delivers")
-        require(not worker.waiting(), "blocked by poison", f"{worker.waiting()} behind {worker.poison}")
-        self.count("poison passed", worker.failures >= POISON_FAILURES_MIN)
+        while self._has_poison and not self._judge_poison():
+            pass
+
+    def _judge_poison(self) -> bool:
+        """False: the operator's last policy has arrived only meanwhile, so the outcome proves nothing."""
+        run, worker = self.run, self._worker
+        run.until(self._follows_policy, f"{POISONED} follows its policy")
+        policy = self._policy()
+        if has_limit := _limits_deliveries(policy):
+            publisher = BriefPublisher(run, 2)  # the first may become the poison
+            run.until(lambda: publisher.confirms >= 2, f"{POISONED} confirms")
+            with run.step_of_its_own():
+                publisher.stop()
+        returns_max = worker.failures + POISON_RETURNS_MAX
+        run.until(lambda: not worker.waiting() or worker.failures > returns_max, f"{POISONED} delivers")
+        if policy != self._policy():
+            return False
+        if has_limit:
+            require(bool(worker.waiting()), "poison overtaken", f"{worker.poison} under a delivery limit")
+            self.count("poison kept its place")
+        else:
+            require(not worker.waiting(), "blocked by poison", f"{worker.waiting()} behind {worker.poison}")
+            self.count("poison passed", worker.failures >= POISON_FAILURES_MIN)
+        return True
+
+    def _policy(self) -> Policy | None:
+        """That of `Policies`, as the node with the newest metadata has it."""
+        core = max(self.run.cluster.cores.values(), key=lambda each: replica_at(each, METADATA_GROUP).applied)
+        return core.metadata.policies.get("/", "all", is_operator=False)
+
+    def _follows_policy(self) -> bool:
+        uid, has_limit = self.run.uids[POISONED], _limits_deliveries(self._policy())
+        machines = [machine for core in self.run.cluster.cores.values() for machine in core.shards.values()]
+        queues = [machine.stored_queues()[uid] for machine in machines if machine.has_queue(uid)]
+        return {queue.settings.delivery_limit >= 0 for queue in queues} == {has_limit}
 
     def delivered(self, consumer: Consumer, message: Message, event: Received) -> None:
         headers: Any = properties_of(event).headers or {}
@@ -87,6 +120,11 @@ class Retries(Plain):
                 self.run.violate("delivery count", f"a nack of {message} has counted as a failure")
         if count and not event.method.redelivered:
             self.run.violate("delivery count", f"{message} is new and failed {count} times")
+
+
+def _limits_deliveries(policy: Policy | None) -> bool:
+    is_applied = policy is not None and re.search(policy.pattern, POISONED) is not None
+    return is_applied and "delivery-limit" in decode_table(policy.table)
 
 
 class RequeueingConsumer(Consumer):
@@ -125,11 +163,12 @@ class NackingConsumer(Consumer):
 class BriefPublisher(Publisher):
     """Publishes only a few messages, because `PoisonedWorker` takes one at a time."""
 
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, count: int) -> None:
         super().__init__(run, f"publisher-{POISONED}", [("", POISONED, (POISONED,))])
+        self._count = count
 
     def act(self) -> None:
-        if self.confirms + len(self.sent) < POISONED_MESSAGES:
+        if self.confirms + len(self.sent) < self._count:
             self.publish()
 
 

@@ -102,6 +102,11 @@ def a_poison_message_keeps_its_place(patch: Patch) -> None:
     patch.setattr(poison, "lets_others_pass", lambda _: False)
 
 
+@found_as("poison overtaken")
+def a_poison_message_lets_others_pass_under_a_delivery_limit(patch: Patch) -> None:
+    patch.setattr(poison, "lets_others_pass", lambda settings: settings.type == "quorum")
+
+
 @found_as(("duplicate without redelivered", "stored twice"))
 def a_displaced_id_is_forgotten_at_once(patch: Patch) -> None:
     patch.setattr(DedupWindow, "expect", lambda *_: None)
@@ -129,6 +134,9 @@ MUTANTS: dict[str, list[tuple[Any, int]]] = {
     "STOMP, mistaken clients": [(a_send_needs_no_queue, 1)],
     "AMQP 0-9-1, mistaken clients": [(a_queue_ignores_the_arguments_of_a_stream, 1)],
     "delivery limit, poison messages": [(a_poison_message_keeps_its_place, 1)],
+    "delivery limit, poison messages, policies": [
+        (a_poison_message_lets_others_pass_under_a_delivery_limit, 1)
+    ],
     "deduplication, many ids": [(a_displaced_id_is_forgotten_at_once, 1)],
     "MQTT, late wills": [(a_will_replaces_a_newer_retained_message, 1)],
     "other replicas": [(every_other_node_counts_as_a_peer, 3)],
