@@ -255,6 +255,7 @@ class Commits:
         self._committed: dict[tuple[int, int], tuple[int, Entry]] = {}
 
     def watch(self) -> None:
+        self._run.queue_checks.compare_every = 1  # a cut may be at any entry
         self._run.model.on_commit.append(
             lambda group, entry: self._committed.update(
                 {(group, entry.index): (self._run.world.steps, entry)}

@@ -58,6 +58,8 @@ TRAITS = {
     "processes": (4, 2),  # nodes get several
 }
 """Unless a run is given its traits, it has each of which its seed, divided by the first number, leaves the second."""
+MEASURED_CHANCE = 0.3
+"""That a seed counts the lines of its steps and weighs its nodes. Neither changes its story, and both are costly."""
 CONVERGE_MS = 20_000
 REST_MS = 600
 """Longer than the pause between two passes of the planner."""
@@ -100,6 +102,7 @@ class Run:
         undrained: the queues that their part empties itself.
         drains_everywhere: in the end each queue has a consumer on each node, and not just one.
         may_lack_memory: the nodes have a small limit, so the memory guard may refuse clients.
+        is_measured: checks/work.py and checks/memory.py look at this run.
     """
 
     OLD_VERSIONS = tuple(each for each in Behaviour if FLOOR <= each < NEWEST)
@@ -153,6 +156,7 @@ class Run:
         self.undrained: set[str] = set()
         self.drains_everywhere = True
         self.may_lack_memory = False
+        self.is_measured = random.Random(f"measures of {seed}").random() < MEASURED_CHANCE
         self.takeovers = Takeovers()
         self.exit_checks = ExitChecks(self)  # they act only if they are among the parts
         self.replies: dict[str, str] = {}  # exclusive queues in use, by owner
@@ -161,6 +165,7 @@ class Run:
         self.clocks = Clocks(self)
         self.installs = 0
         self._weighings = Weighings()
+        self._in_turn: SimNode | None = None  # this step is its turn, which has checked its groups
         self._numbers = 0
 
     def _draw_membership(self) -> None:
@@ -175,8 +180,10 @@ class Run:
             self.calm_checks = calm.CalmChecks(self)
             self.parts.insert(-1, self.calm_checks)
         with self.limits.applied(), ExitStack() as patches:
-            for watching in (self.takeovers.watching(), relay.watching(self), work.watching()):
-                patches.enter_context(watching)
+            patches.enter_context(self.takeovers.watching())
+            patches.enter_context(relay.watching(self))
+            if self.is_measured:
+                patches.enter_context(work.watching())
             for part in self.parts:
                 patches.enter_context(part.patches())
             self.cluster = SimCluster(
@@ -282,11 +289,12 @@ class Run:
         self.cluster.on_resync.append(self.raft_checks.forgot)
         world = self.world
         world.on_step.append(self._check_touched)
-        world.on_step.append(self._weigh)
+        if self.is_measured:
+            world.on_step.append(self._weigh)
         world.on_send.append(self.raft_checks.sent)
         world.on_crash.append(self.raft_checks.crashed)
         # Runs before clients and gateways see a turn: whatever they receive must be known to be committed.
-        world.on_flush.append(lambda sim, turn: self._check_node(sim))
+        world.on_flush.append(self._check_turn)
         if self.node_count > self.replicas or not self.has_fixed_members:
             self.relay_checks = RelayChecks(self)
         world.on_flush.append(self.queue_checks.note_entries)
@@ -295,6 +303,9 @@ class Run:
         world.on_turn.insert(0, self._observe_replicas)
         world.on_crash.append(lambda _: self.changes.update(crashes=self.is_failing))
         self.cluster.on_resync.append(lambda _: self.changes.update(resyncs=1))
+        self._node_checks = [
+            part.check_node for part in self.parts if type(part).check_node is not Part.check_node
+        ]
         for part in self.parts:
             part.watch()
 
@@ -317,9 +328,14 @@ class Run:
         for found in turn.divergences:  # type: ignore[attr-defined]
             raise Violation("replicas differ", f"n{sim.id} finds {found}")
 
+    def _check_turn(self, sim: SimNode, _turn: object) -> None:
+        self._check_node(sim)
+        self._in_turn = sim
+
     def _check_touched(self) -> None:
         for sim in self.world.touched.values():
             self._check_node(sim)
+        self._in_turn = None
 
     def _weigh(self) -> None:
         if self.world.steps >= self._weighings.due_step:
@@ -327,11 +343,16 @@ class Run:
                 self.cluster.cores[sim.id] for sim in self.world.nodes.values() if sim.process is not None
             ]
             self._weighings.weigh_next(self.world.steps, running)
-            self.changes["weighings"] = self._weighings.count
 
     def _check_node(self, sim: SimNode) -> None:
         if sim.process is None:
             return
+        if sim is not self._in_turn:
+            self._check_groups(sim)
+        for check in self._node_checks:
+            check(sim)
+
+    def _check_groups(self, sim: SimNode) -> None:
         core = self.cluster.cores[sim.id]
         transient = transients_of(core).own
         self.clocks.check(transient.id, transient.time.last_ts)
@@ -339,13 +360,11 @@ class Run:
             if group.is_quiescent and not (group.is_settled() or sim.disk.is_full or group.raft.log.damaged):
                 raise Violation("work without ticks", f"group {group.id} is quiescent on n{sim.id}")
             if self.raft_checks.check(sim, group):
-                self.queue_checks.check(sim, core, group)
+                self.queue_checks.check(sim, group)
                 if self.relay_checks is not None:
                     self.relay_checks.check(sim, group)
                 self.member_checks.check_term(sim, group)
                 self.clocks.check(group.id, self.model.groups[group.id].ts)
-        for part in self.parts:
-            part.check_node(sim)
 
     def violate(self, name: str, text: str) -> None:
         """A client saw what must not be."""
@@ -431,6 +450,8 @@ class Run:
         for node, core in self.cluster.cores.items():
             for machine in core.queues.values():
                 audit(f"n{node}", machine)
+            for group in groups_of(core).values():
+                self.queue_checks.compare(node, group)
         check_books(self)
         self._check_relay()
         if not self.has_fixed_members and self.model.roster != at_rest:

@@ -26,7 +26,6 @@ from node.broker.queues.state.runs import (
 )
 from node.broker.queues.streams import readers
 from node.broker.queues.streams.kind import stream_of
-from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes, unbalanced
 from tests.node.parts import groups_of, replica_at
 from tests.sim.checks.history import Violation
@@ -37,15 +36,21 @@ from tests.sim.world import SimNode
 
 AUDIT_EVERY = 16
 """Applied changes of a replica between two full counts of its messages."""
+COMPARE_EVERY = 8
+"""Replicas are compared at every so many entries, and at the end. A difference that lasts is found a little later."""
+CLOSE_ENTRIES = 8
+"""Brief differences come from a replica that was loaded. So after a start or a snapshot, so many are all compared."""
 
 
 class QueueChecks:
-    """Call `check` when a group of a node has moved, `audit` at the end."""
+    """Call `check` when a group of a node has moved, and `compare` and `audit` at the end."""
 
     def __init__(self, model: LogModel, prefetch: PrefetchChecks) -> None:
         self.model, self._prefetch = model, prefetch
+        self.compare_every = COMPARE_EVERY
         self._states: dict[tuple[int, int], int] = {}  # (group, applied): state
         self._applied: dict[tuple[int, int], tuple[int, int]] = {}  # (node, group): boot, applied
+        self._close_until: dict[int, int] = {}  # by group: each entry is compared up to this one
         self._foremost: dict[int, tuple[int, set[int]]] = {}  # group: highest applied, the live entries there
         self._whole: dict[tuple[int, int, int], Entry] = {}  # by group, index and term
         self._changes: dict[tuple[int, int], int] = {}
@@ -80,30 +85,38 @@ class QueueChecks:
             if not serves(entry, self._whole[write.group, entry.index, entry.term], machine):
                 raise Violation("hollowed too much", f"n{sim.id} g{write.group} entry {entry.index}")
 
-    def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
+    def check(self, sim: SimNode, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""
-        key = (sim.id, group.id)
-        if self._applied.get(key) == (sim.boot, group.applied) or group.installing or group.is_mid_apply:
+        key, model = (sim.id, group.id), self.model.groups[group.id]
+        boot, applied = self._applied.get(key, (0, 0))
+        if boot != sim.boot or group.installing:
+            self._close_until[group.id] = model.commit + CLOSE_ENTRIES
+        if (boot, applied) == (sim.boot, group.applied) or group.installing or group.is_mid_apply:
             return
         self._applied[key] = (sim.boot, group.applied)
-        model = self.model.groups[group.id]
         streams = tuple(sorted((node, *stream) for node, stream in group.origins.by_node.items()))
         if streams != model.streams[group.applied]:
             raise Violation(
                 "command pipelines",
                 f"n{sim.id} g{group.id} {group.applied}: {streams}, not {model.streams[group.applied]}",
             )
-        machine: Any = group.machine
-        state = state_of(machine)
-        if self._states.setdefault((group.id, group.applied), state) != state:
-            raise Violation("states differ", f"n{sim.id} g{group.id} after {group.applied}")
+        if group.applied <= self._close_until[group.id] or not group.applied % self.compare_every:
+            self.compare(sim.id, group)
         self._bodies(sim, group)
-        if isinstance(machine, QueueMachine):
+        if isinstance(machine := group.machine, QueueMachine):
             count = self._changes[key] = self._changes.get(key, 0) + 1
             _balance(f"n{sim.id} g{group.id}", machine)
             self._prefetch.check(f"n{sim.id} g{group.id}", machine)
             if count % AUDIT_EVERY == 0:
                 audit(f"n{sim.id} g{group.id}", machine)
+
+    def compare(self, node: int, group: Group) -> None:
+        """All replicas have the same state after the same entry."""
+        if group.installing or group.is_mid_apply:
+            return
+        state = state_of(group.machine)
+        if self._states.setdefault((group.id, group.applied), state) != state:
+            raise Violation("states differ", f"n{node} g{group.id} after {group.applied}")
 
     def _bodies(self, sim: SimNode, group: Group) -> None:
         """Every live message can be read.

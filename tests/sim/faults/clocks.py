@@ -7,7 +7,7 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.cluster_time import SKEW_TOLERANCE_MS
-from cluster.roster import State
+from cluster.roster import Roster, State
 from tests.sim.checks.history import Violation
 
 if TYPE_CHECKING:
@@ -32,6 +32,7 @@ class Clocks:
         error_ms = 0 if run.is_calm else rng.choice(ERRORS_MS)
         self.walls_ms = {node: error_ms if node in self.wrong else 0 for node in nodes}
         self.steps = 0  # how often the clock of a running process has leapt
+        self._roster: Roster | None = None  # the last one whose clocks were counted
 
     def jump(self, jump_ms: int) -> None:
         """Somebody sets the clock of a node. Its process follows slowly, but may as well miss time."""
@@ -57,8 +58,9 @@ class Clocks:
         clocks.
         """
         ahead_ms = ts - self._run.world.now_ms
-        roster = self._run.model.roster
-        self.are_all_wrong |= len(roster.node_names_of(roster.members.keys() - roster.ids(State.JOINING))) < 3
+        if (roster := self._run.model.roster) is not self._roster:
+            self._roster, joined = roster, roster.members.keys() - roster.ids(State.JOINING)
+            self.are_all_wrong |= len(roster.node_names_of(joined)) < 3
         if ahead_ms > 2 * SKEW_TOLERANCE_MS and not self.are_all_wrong:
             raise Violation("time is ahead", f"g{group} by {ahead_ms} ms")
 

@@ -187,8 +187,8 @@ class DeliveryLimits(Plain):
     # -- without faults --------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        """A measurement is costly, so half of the runs have one, and those that have judged nothing yet."""
-        if self.run.seed % 2 or not self.run.changes["limited: assignments"]:
+        """A measurement is costly, so a quarter of the runs have one, and those that have judged nothing yet."""
+        if self.run.seed % 4 == 3 or not self.run.changes["limited: assignments"]:
             self._check_lower_bound()
         self._enforce({})
 
