@@ -1,11 +1,16 @@
 """Searches for a seed that detects a planted bug: for one mutant or, as `python -m tests.sim.hunt`, for all."""
 
 import argparse
+import gc
+import inspect
 import multiprocessing
+import re
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import count, islice
+from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
@@ -154,6 +159,8 @@ SEEDS_MAX = 300
 RAFT_EVENTS = 3_000
 STALE = ("AttributeError", "NameError", "TypeError")
 """What code that has changed under a mutant fails with: then nothing was noticed but the mutant itself."""
+MEASURED = ("long step", "uncounted memory")
+"""The violations that only a run finds which `is_measured`. The hunt for any other bug measures nothing."""
 
 
 class HuntResult(NamedTuple):
@@ -257,43 +264,61 @@ def has_feature(mutant: Any, seed: int) -> bool:
 def _seeds(mutant: Any, known_seed: int) -> Iterator[int]:
     if known_seed:
         yield known_seed
-    yield from islice(
-        (seed for seed in count(1) if seed != known_seed and has_feature(mutant, seed)), SEEDS_MAX
-    )
+    yield from (seed for seed in count(1) if seed != known_seed and has_feature(mutant, seed))
 
 
-def hunt(where: str, number: int) -> HuntResult:
-    """Plant one mutant and run seeds until one fails."""
+def hunt(where: str, number: int, seeds_max: int = SEEDS_MAX) -> HuntResult:
+    """Plant one mutant, and run its known seed and then others, until one fails."""
     mutant, known_seed = MUTANTS[where][number]
-    run = RUNS[where]
+    run, found_as = RUNS[where], getattr(mutant, "found_as", "")
     begun = time.monotonic()
     tried = 0
     with pytest.MonkeyPatch.context() as patch:
+        is_measured = isinstance(found_as, str) and found_as.startswith(MEASURED)
+        patch.setattr("tests.sim.run.MEASURED_CHANCE", int(is_measured))
         try:
             mutant(patch)
         except AttributeError as error:
             return HuntResult(mutant.__name__, where, 0, 0, f"stale: {error}", time.monotonic() - begun)
-        for seed in _seeds(mutant, known_seed):
+        for seed in islice(_seeds(mutant, known_seed), seeds_max):
             tried += 1
             failure = run(seed)
             if failure.startswith(STALE):
                 return HuntResult(
                     mutant.__name__, where, 0, tried, f"stale: {failure}", time.monotonic() - begun
                 )
-            if failure and failure.startswith(getattr(mutant, "found_as", "")):
+            if failure and failure.startswith(found_as):
                 return HuntResult(mutant.__name__, where, seed, tried, failure, time.monotonic() - begun)
     return HuntResult(mutant.__name__, where, 0, tried, "not found", time.monotonic() - begun)
 
 
-def _hunt(job: tuple[str, int]) -> HuntResult:
-    return hunt(*job)
+def _hunt(seeds_max: int, job: tuple[str, int]) -> HuntResult:
+    return hunt(*job, seeds_max)
+
+
+def with_seed(source: str, name: str, old_seed: int, seed: int) -> str:
+    """The text of a module of mutants, in which one has a new known seed. Raises LookupError."""
+    renewed, rows = re.subn(rf"\({name}, {old_seed}\)", f"({name}, {seed})", source)
+    if rows != 1:
+        raise LookupError(f"{rows} rows are ({name}, {old_seed})")
+    return renewed
+
+
+def _renew(mutant: Any, old_seed: int, seed: int) -> None:
+    file = Path(inspect.getfile(mutant))
+    try:
+        file.write_text(with_seed(file.read_text(), mutant.__name__, old_seed, seed))
+    except LookupError as error:
+        print(f"  renew its seed yourself, because in {file.name} {error}")
 
 
 def main() -> int:
     """Plant all mutants one by one; 1 if one of them lives."""
     parser = argparse.ArgumentParser(prog="python -m tests.sim.hunt", description=__doc__)
     parser.add_argument("names", nargs="*", help="only mutants whose names hold one of these")
-    parser.add_argument("--where", choices=MUTANTS, help="only the mutants of this simulation")
+    parser.add_argument("--where", nargs="+", choices=MUTANTS, help="only the mutants of these simulations")
+    parser.add_argument("--seeds-max", type=int, default=SEEDS_MAX, help="for each; 1: only its known seed")
+    parser.add_argument("--renew", action="store_true", help="write down the seeds that a search has found")
     parser.add_argument("--jobs", type=int, default=2)
     parser.add_argument("--skip-core", action="store_true", help="not those of tests/cluster/raft/mutants.py")
     args = parser.parse_args()
@@ -301,22 +326,28 @@ def main() -> int:
         (where, number)
         for where, number, name in PLANTED
         if not (args.skip_core and where == "core")
-        and args.where in (None, where)
+        and where in (args.where or MUTANTS)
         and (not args.names or any(wanted in name for wanted in args.names))
     ]
     alive = 0
     print(f"{'mutant':<50} {'where':<8} {'seed':>5} {'tried':>5} {'s':>6}  found as")
-    with multiprocessing.get_context("fork").Pool(args.jobs, maxtasksperchild=1) as pool:
-        for found in pool.imap(_hunt, jobs, chunksize=1):
+    with multiprocessing.get_context("fork").Pool(args.jobs) as pool:
+        results = pool.imap(partial(_hunt, args.seeds_max), jobs)
+        for (where, number), found in zip(jobs, results, strict=True):
             alive += found.seed == 0
             what = found.what.partition("\n")[0][:90]
             print(
                 f"{found.name:<50} {found.where:<8} {found.seed:>5} {found.tried:>5} {found.seconds:>6.1f}  {what}",
                 flush=True,
             )
+            mutant, known_seed = MUTANTS[where][number]
+            if args.renew and found.seed not in (0, known_seed):
+                _renew(mutant, known_seed, found.seed)
     print(f"{len(jobs) - alive} of {len(jobs)} planted bugs were found")
     return 1 if alive else 0
 
 
 if __name__ == "__main__":
+    gc.freeze()
+    gc.set_threshold(50_000)  # a run has few cycles to collect
     sys.exit(main())
