@@ -14,11 +14,20 @@ from tests.sim.checks import exits
 from tests.sim.checks.exits import GROUNDS
 from tests.sim.checks.requests import Request, Requests
 from tests.sim.features.dead_letter_targets import MissingTarget
-from tests.sim.run import Report
+from tests.sim.run import Report, Run
 
+SINGLE_NODE_SEED = 6
 MANUAL = Path(__file__).parents[2] / "docs/operations/monitoring.md"
 ROWS = re.findall(r"(?m)^\| `(\w+)` \| [^|]+ \| ([^|]+) \|$", MANUAL.read_text())
 """The reason, and who asks for it."""
+
+
+def small_run(*features: str) -> Run:
+    """A run of the swarm on a single node, which is enough for messages to leave."""
+    run = swarm.staged(SINGLE_NODE_SEED, set(features))
+    assert run.node_count == 1
+    run.is_measured = False
+    return run
 
 
 @pytest.mark.parametrize("reason", Exit, ids=lambda reason: reason.name)
@@ -38,7 +47,7 @@ def test_an_exit_is_reported_if_its_request_was_never_made(
     monkeypatch.setattr(
         Requests, "make", lambda requests, made, *rest: made is request_ or make(requests, made, *rest)
     )
-    failure = swarm.staged(1, {"purges", "AMQP 0-9-1"}).execute().failure
+    failure = small_run("purges", "AMQP 0-9-1").execute().failure
     assert re.match(f"unasked exit: .* as {reason} ", failure)
 
 
@@ -49,7 +58,7 @@ def test_an_argument_that_no_client_has_sent_is_no_ground(monkeypatch: pytest.Mo
 
 def test_dead_letters_go_at_their_bound_and_not_before(monkeypatch: pytest.MonkeyPatch) -> None:
     def run_with_small_bound() -> Report:
-        run = swarm.staged(1, {"missing targets"})
+        run = small_run("missing targets")
         run.limits.constants.append((waiting_letters, "WAITING_MAX", 5))
         run.history.may_lose[MissingTarget.name] = None
         return run.execute()

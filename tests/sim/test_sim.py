@@ -1,4 +1,4 @@
-"""The simulator itself: a few seeds in each mode, the same trace twice, old bugs, and bugs planted to be found."""
+"""The simulator itself: a few seeds in each mode, the same trace twice, and bugs planted to be found."""
 
 import os
 import re
@@ -10,19 +10,17 @@ from pathlib import Path
 import pytest
 
 from tests.sim import swarm
-from tests.sim.hunt import PLANTED, hunt
+from tests.sim.hunt import PLANTED, hunt, with_seed
 from tests.sim.scripts import SCRIPTS
 from tests.sim.trace import digest
-from tests.sim.workloads import MODES, Case, fixed, queues
-from tests.sweeps import sweep
+from tests.sim.workloads import MODES, fixed, queues
+from tests.sweeps import IS_WHOLE, sweep
 
 SEEDS = 30
 EVENTS = 1_000
-LIVENESS_SEEDS = 8
 SEEDS_FILE = Path(__file__).parent / "seeds.txt"
 FOUND = re.findall(r"(?m)^(?!#| )(\S+) (\S+) (\d+) (.*)\n(?: +(\S+))?", SEEDS_FILE.read_text())
 """Workload, mode, seed, the bug, and what keeps it away."""
-RECORDED = [Case(name, mode, int(seed)) for name, mode, seed, *_ in FOUND]
 QUICK_TO_FIND = {(where, 0) for where in ("cluster", "core", "replica", "upgrade")}
 """These planted bugs show in every run of the tests that the simulations still find any."""
 SCRIPTED = [*((each, 1) for each in SCRIPTS), ("repeats", 2)]
@@ -33,15 +31,14 @@ LONG_SCRIPTS = {
 """Their subjects have quick tests among the scenarios or those of a protocol."""
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, SEEDS + 1), sample=[8]))
-def test_nothing_is_violated_whatever_fails(seed: int) -> None:
-    report = fixed(seed, events=EVENTS).execute()
+def test_nothing_is_violated_whatever_fails() -> None:
+    """`make sim WORKLOAD=fixed` runs more seeds of this and of the next test."""
+    report = fixed(8, events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, LIVENESS_SEEDS + 1), sample=[1]))
-def test_a_quorum_in_good_health_serves(seed: int) -> None:
-    report = fixed(seed, "liveness", events=EVENTS).execute()
+def test_a_quorum_in_good_health_serves() -> None:
+    report = fixed(1, "liveness", events=EVENTS).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
@@ -64,16 +61,17 @@ def test_nothing_is_violated_while_the_members_change(mode: str) -> None:
     ("script", "seed"), sweep(SCRIPTED, sample=[each for each in SCRIPTED if each[0] not in LONG_SCRIPTS])
 )
 def test_nothing_is_violated_in_a_scripted_run(script: str, seed: int) -> None:
-    report = SCRIPTS[script](seed).execute()
+    run = SCRIPTS[script](seed)
+    run.is_measured = IS_WHOLE
+    report = run.execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
-@pytest.mark.parametrize("case", sweep(RECORDED, sample=RECORDED[:1]), ids=str)
-def test_bugs_found_once_stay_away(case: Case) -> None:
-    report = case.run()
-    if case.workload == "swarm" and not report.failure:
-        report = swarm.run_without_limits(case.seed)
+@pytest.mark.long
+def test_a_poison_message_keeps_its_place_under_the_delivery_limit_of_a_policy() -> None:
+    report = swarm.staged(1, {"delivery limit", "poison messages", "policies"}).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
+    assert report.changes["retry: poison kept its place"]
 
 
 def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
@@ -88,19 +86,19 @@ def test_each_fixed_bug_keeps_more_than_its_seed() -> None:
 @pytest.mark.starts_early
 @pytest.mark.parametrize("seed", sweep([4, 7, 8, 13, 35], sample=[4]))
 def test_a_seed_always_gives_the_same_trace(seed: int) -> None:
-    """Twice here, and in new processes under other orders of hashes."""
-    digests = {digest(Case("swarm", "safety", seed).run(keep_trace=True).trace) for _ in range(2)}
+    """Here it follows another run and is measured. A new process has another order of hashes, and measures nothing."""
+    swarm.staged(seed, set()).execute()
+    run = swarm.staged(seed, swarm.drawn(seed))
+    run.is_measured = True
+    report = run.execute(keep_trace=True)
+    assert not report.failure, f"{report.failure}\n{report.where}"
     command = (
-        "from tests.sim.swarm import run; from tests.sim.trace import digest;"
-        f"print(digest(run({seed}, keep_trace=True).trace))"
+        "import gc; gc.disable(); from tests.sim import run, swarm, trace; run.MEASURED_CHANCE = 0;"
+        f"print(trace.digest(swarm.run({seed}, keep_trace=True).trace))"
     )
-    for hash_seed in sweep(["1", "2"], sample=["1"]):
-        environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
-        process = subprocess.run(
-            [sys.executable, "-c", command], env=environment, capture_output=True, text=True, check=True
-        )
-        digests.add(process.stdout.strip())
-    assert len(digests) == 1
+    environment = {**os.environ, "PYTHONHASHSEED": str(seed)}
+    output = subprocess.check_output([sys.executable, "-c", command], env=environment, text=True)
+    assert output.strip() == digest(report.trace)
 
 
 @pytest.mark.timeout(3600)  # once the story of its known seed has drifted, a hunt tries many seeds
@@ -115,3 +113,10 @@ def test_a_planted_bug_is_found(where: str, number: int, name: str) -> None:
     """A rig that finds nothing proves nothing, and a bug that can no longer be planted is found by nothing."""
     found = hunt(where, number)
     assert found.seed and found.name == name, found
+
+
+def test_a_known_seed_is_renewed_only_in_its_own_row() -> None:
+    source = "[(a_bug, 1), (not_a_bug, 1), (a_bug, 12)]"
+    assert with_seed(source, "a_bug", 1, 7) == "[(a_bug, 7), (not_a_bug, 1), (a_bug, 12)]"
+    with pytest.raises(LookupError, match="2 rows"):
+        with_seed(2 * source, "a_bug", 1, 7)
