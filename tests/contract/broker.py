@@ -19,7 +19,6 @@ from node.broker.metadata.accounts.passwords import import_hash
 from node.broker.metadata.records import QueueRecord, Scope
 from node.config.settings import Config, load
 from node.core import NodeCore
-from node.net import client_socket
 from node.net.listener import Listener
 from node.runtime.core_factory import session_options
 from node.runtime.login_gate import LoginGate
@@ -193,8 +192,3 @@ def user_with_permissions(user: str, vhost: str = VHOST) -> list[tuple[bytes, ..
     salt = b"salt"
     salt, hashed = import_hash(b64encode(salt + hashlib.sha256(salt + PASSWORD.encode()).digest()).decode())
     return [changes.add_user(0, user, salt, hashed), changes.set_permissions(0, user, vhost, ALL, ALL, ALL)]
-
-
-def let_reads_take_no_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A busy machine must not pause a socket, because the pause would pass in simulated time."""
-    monkeypatch.setattr(client_socket, "perf_counter", lambda: 0.0)

@@ -16,26 +16,21 @@ import pytest
 from node.auth.oauth import tokens
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.contract import table
-from tests.contract.broker import Broker, let_reads_take_no_time
+from tests.contract.broker import Broker
 from tests.contract.client import Client
 from tests.contract.driver import Dialect
-from tests.contract.drivers import dialects
+from tests.contract.drivers import as_params, dialects
 
 
-@pytest.fixture(
-    params=[pytest.param(each, marks=[pytest.mark.long] * each.is_long) for each in dialects()], ids=str
-)
+@pytest.fixture(params=as_params(dialects()), ids=str)
 def dialect(request: pytest.FixtureRequest) -> Dialect:
     return request.param
 
 
 @pytest.fixture
-def start(
-    dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[Callable[..., Broker]]:
+def start(dialect: Dialect, caplog: pytest.LogCaptureFixture) -> Iterator[Callable[..., Broker]]:
     """Starts a cluster with some settings. Whatever a client does, no node may log an error."""
     brokers: list[Broker] = []
-    let_reads_take_no_time(monkeypatch)
 
     def start(nodes: int = 1, shards: int = 1, **settings: Any) -> Broker:
         brokers.append(Broker(dialect, nodes, settings, shards))

@@ -3,7 +3,9 @@
 import asyncio
 from collections import deque
 from collections.abc import Callable
+from unittest.mock import patch
 
+from node.net import client_socket
 from tests.sim.world import World
 
 READ_BYTES_MAX = 64 << 10
@@ -76,10 +78,15 @@ class Link(asyncio.Transport):
     def _feed_node(self) -> None:
         if self._to_node and self._is_node_reading and not self._is_lost:
             if data := self._to_node.popleft():
-                self._socket.data_received(data)
+                self._read(data)
                 self._world.after(1, self._feed_node)
             else:
                 self.abort()
+
+    def _read(self, data: bytes) -> None:
+        """It takes no time. A busy machine must not pause a socket, because the pause would pass in simulated time."""
+        with patch.object(client_socket, "perf_counter", lambda: 0.0):
+            self._socket.data_received(data)
 
     def _feed_client(self) -> None:
         if self._to_client and self._is_client_reading:

@@ -14,7 +14,7 @@ from tests.node.parts import context_of
 COUNT = 60
 BODIES = [b"%d" % number for number in range(COUNT)]
 
-pytestmark = TRANSACTIONAL
+pytestmark = [TRANSACTIONAL, pytest.mark.rotates("dialect", 1)]
 
 
 @pytest.fixture

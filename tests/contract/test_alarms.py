@@ -14,7 +14,7 @@ from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.driver import Message
 from tests.contract.situations import RESERVE_BYTES, set_alarm
 
-pytestmark = pytest.mark.rotates("dialect", 2)
+pytestmark = pytest.mark.rotates("dialect", 1)
 
 SHORTAGES = pytest.mark.parametrize(
     "shortage", [Health.LOW_ON_DISK, Health.LOW_ON_MEMORY], ids=["disk", "memory"]

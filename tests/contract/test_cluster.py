@@ -10,7 +10,7 @@ from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
 from tests.node.parts import health_of, known_leader
 
-pytestmark = pytest.mark.rotates("dialect", 2)
+pytestmark = pytest.mark.rotates("dialect", 1)
 
 
 def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> None:

@@ -8,9 +8,12 @@ from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
 from tests.contract.situations import add_queue
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 EXPIRING = {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": "dead"}
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize(
     "strategy", [{}, {"x-dead-letter-strategy": "at-least-once"}], ids=["dropped", "kept"]
 )

@@ -20,7 +20,7 @@ from tests.contract.situations import (
 )
 from tests.node.parts import memory_guard_of, pressure_of
 
-pytestmark = pytest.mark.usefixtures("costly_topic")
+pytestmark = [pytest.mark.usefixtures("costly_topic"), pytest.mark.rotates("dialect", 2)]
 
 
 def test_burst_is_cut_to_the_room_and_others_go_on(broker: Broker) -> None:

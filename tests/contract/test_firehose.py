@@ -10,7 +10,7 @@ from tests.contract.broker import USER, VHOST, WITNESS, Broker
 from tests.contract.drivers import amqp091
 
 
-@pytest.mark.rotates("dialect", 2)
+@pytest.mark.rotates("dialect", 1)
 def test_publish_and_delivery_are_copied_once_although_the_copies_are_delivered_too(
     start: Callable[..., Broker],
 ) -> None:

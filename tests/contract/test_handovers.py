@@ -9,25 +9,36 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.runtime.protocols import amqp10
 from node.session.clients import handovers, opening
-from tests.contract.broker import USER, VHOST, WITNESS, let_reads_take_no_time
+from tests.contract.broker import USER, VHOST, WITNESS
 from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Dialect
-from tests.contract.drivers import dialects
+from tests.contract.drivers import as_params, dialects
 from tests.contract.two_processes import FIRST, SECOND, TwoProcesses
 from tests.node.parts import context_of
 from tests.sim.cutovers import counts_of
 
-IS_CLEAN_MQTT = {each for each in dialects() if each.protocol == "mqtt" and each.variant != "persistent"}
+pytestmark = pytest.mark.rotates("dialect", 1)
+
+DIALECTS = [each for each in dialects() if each.protocol != "mqtt" or each.variant == "persistent"]
+"""A clean session has no queue in a shard."""
+EVERY_DIALECT = pytest.mark.rotates("dialect", len(DIALECTS))
+
+
+@pytest.fixture(params=as_params(DIALECTS), ids=str)
+def dialect(request: pytest.FixtureRequest) -> Dialect:
+    return request.param
+
+
+def only_in(*protocols: str) -> pytest.MarkDecorator:
+    chosen = [each for each in DIALECTS if each.protocol in protocols]
+    return pytest.mark.parametrize("dialect", as_params(chosen), ids=str)
 
 
 @pytest.fixture
 def node(
     dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[TwoProcesses]:
-    if dialect in IS_CLEAN_MQTT:
-        pytest.skip("a clean session has no queue in a shard")
     monkeypatch.setattr(amqp10, "node_name_of", lambda _member: "n1")
-    let_reads_take_no_time(monkeypatch)
     node = TwoProcesses(dialect, {})
     yield node
     node.close()
@@ -46,6 +57,7 @@ def stored(node: TwoProcesses, uid: int) -> int:
     return counts_of(node, uid)[0]
 
 
+@EVERY_DIALECT
 def test_publisher_goes_to_its_queue_and_each_message_is_stored_once(node: TwoProcesses) -> None:
     store = node.add_store()
     client = publisher_of(node, count=3)
@@ -53,6 +65,7 @@ def test_publisher_goes_to_its_queue_and_each_message_is_stored_once(node: TwoPr
     assert (client.publish(), client.seen, stored(node, store.uid)) == (DONE, "nothing", 4)
 
 
+@EVERY_DIALECT
 def test_subscriber_gets_its_messages_in_whichever_process_has_its_queue(node: TwoProcesses) -> None:
     subscriber = node.subscriber()
     has_own_queue = node.dialect.protocol in ("stomp", "amqp10") and node.dialect.variant != "durable"
@@ -91,9 +104,9 @@ def test_client_stays_if_the_other_process_does_not_answer(node: TwoProcesses) -
     assert (client.outcome, node.connections(), stored(node, store.uid)) == (DONE, (1, 0), 1)
 
 
+@only_in("amqp091", "amqp10", "stomp")
 def test_message_of_a_client_that_breaks_off_is_stored_once(node: TwoProcesses) -> None:
-    if node.dialect.protocol in ("mqtt", "stream"):
-        pytest.skip("it waits before its first message")
+    """A client of another protocol waits before its first message."""
     store, node.is_held = node.add_store(), True
     publisher_of(node).link.reset()
     node.wait()
@@ -136,9 +149,9 @@ def test_permission_that_ends_meanwhile_holds_in_the_other_process(
     caplog.clear()
 
 
+@only_in("amqp091")
 def test_declarations_are_not_made_again(node: TwoProcesses, monkeypatch: pytest.MonkeyPatch) -> None:
-    if node.dialect.protocol != "amqp091":
-        pytest.skip("its subscriptions declare in the same way")
+    """The subscriptions of the other protocols declare in the same way."""
     offers = []
     monkeypatch.setattr(node, "offer", lambda *offer: offers.append(offer))
     client = node.client(USER, "right", VHOST, "c")
@@ -201,6 +214,8 @@ def shorten_openings(_node: TwoProcesses, patch: pytest.MonkeyPatch) -> None:
     patch.setattr(opening, "OPENING_BYTES_MAX", 0)
 
 
+@EVERY_DIALECT
+@pytest.mark.each_choice
 @pytest.mark.parametrize(
     "obstacle", [limit_connections, bind_events, drain_second, crowd_second, shorten_openings]
 )

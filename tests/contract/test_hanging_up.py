@@ -6,6 +6,8 @@ from node.broker.metadata.records import Scope
 from tests.contract.broker import Broker
 from tests.contract.driver import Dialect, Login, Message
 
+pytestmark = pytest.mark.rotates("dialect", 2)
+
 PADDING = bytes(2_000)
 
 

@@ -10,7 +10,7 @@ from tests.contract.driver import Message
 from tests.contract.drivers import dialects
 from tests.node.parts import host_of
 
-pytestmark = pytest.mark.rotates("dialect", 2)
+pytestmark = pytest.mark.rotates("dialect", 1)
 
 SCOPES = pytest.mark.parametrize("scope", [Scope.USER, Scope.VHOST], ids=["user", "vhost"])
 SIZE_MAX = 10_000

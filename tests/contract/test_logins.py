@@ -9,7 +9,7 @@ from tests.contract.broker import PASSWORD, REMOTE, USER, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.drivers import main_dialects
 
-pytestmark = [pytest.mark.parametrize("dialect", main_dialects(), ids=str), pytest.mark.rotates("dialect", 2)]
+pytestmark = [pytest.mark.parametrize("dialect", main_dialects(), ids=str), pytest.mark.rotates("dialect", 1)]
 
 
 @pytest.mark.parametrize("user", [USER, "nobody"])

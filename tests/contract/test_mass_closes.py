@@ -15,7 +15,7 @@ from tests.node.parts import context_of
 
 __all__ = ["ends"]
 
-CLIENTS = 24
+CLIENTS = 3 * WORK_MAX
 
 
 def _hang_up(broker: Broker, clients: list[Client]) -> None:
@@ -57,6 +57,7 @@ def test_connections_end_a_few_in_each_turn(broker: Broker, ends: Counter[int], 
     assert (ends.total(), max(ends.values()) <= WORK_MAX) == (CLIENTS, True)
 
 
+@pytest.mark.rotates("dialect", 2)
 def test_client_that_waits_to_be_closed_neither_publishes_nor_receives(
     broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:

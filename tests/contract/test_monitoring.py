@@ -44,6 +44,7 @@ def test_only_amqp_1_0_has_sessions(get: Get, dialect: Dialect) -> None:
     ]
 
 
+@pytest.mark.rotates("dialect", 2)
 def test_consumer_that_acks_nothing_is_stuck_and_its_messages_are_timed(
     broker: Broker, get: Get, dialect: Dialect, monkeypatch: pytest.MonkeyPatch
 ) -> None:

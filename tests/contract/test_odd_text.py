@@ -38,7 +38,7 @@ LISTS = (
 )
 METRICS = ("metrics", "metrics/per-object", "metrics/queues")
 
-pytestmark = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
+pytestmark = [pytest.mark.parametrize("dialect", main_dialects(), ids=str), pytest.mark.rotates("dialect", 1)]
 
 
 def use_odd_names(broker: Broker) -> None:
@@ -50,7 +50,6 @@ def use_odd_names(broker: Broker) -> None:
         broker.attempt(USER, PASSWORD, odd)
 
 
-@pytest.mark.rotates("dialect", 2)
 def test_log_has_one_printable_line_for_each_record(oauth_broker: Broker, signer: Signer, caplog) -> None:
     broker = oauth_broker
     caplog.set_level(logging.DEBUG, "node")
@@ -66,7 +65,6 @@ def test_log_has_one_printable_line_for_each_record(oauth_broker: Broker, signer
         assert (line.isprintable(), json.loads(line)["message"]) == (True, record.getMessage())
 
 
-@pytest.mark.rotates("dialect", 2)
 def test_api_and_metrics_stay_well_formed(oauth_broker: Broker, signer: Signer) -> None:
     broker = oauth_broker
     use_odd_names(broker)
@@ -92,7 +90,6 @@ def test_api_and_metrics_stay_well_formed(oauth_broker: Broker, signer: Signer) 
         assert list(text_string_to_metric_families(get(f"../{path}")))
 
 
-@pytest.mark.rotates("dialect", 2)
 def test_events_of_odd_names_reach_a_subscriber(broker: Broker) -> None:
     broker.change(
         *user_with_permissions(WITNESS, "/"),
@@ -109,7 +106,6 @@ def test_events_of_odd_names_reach_a_subscriber(broker: Broker) -> None:
     assert (subscriber.is_open, subscriber.messages[-1].headers["user"]) == (True, WITNESS)
 
 
-@pytest.mark.rotates("dialect", 3)
 def test_no_publisher_can_send_what_a_subscriber_cannot_take(broker: Broker, sees) -> None:
     """For publishers of the stream protocol, see tests/protocols/stream/session/test_other_protocols.py."""
     subscriber = broker.subscriber("#")

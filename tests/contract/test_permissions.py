@@ -8,8 +8,9 @@ from tests.contract.fixtures import ACTIONS, limited
 
 __all__ = ["limited"]
 
+pytestmark = [pytest.mark.rotates("dialect", 2), pytest.mark.each_choice]
 
-@pytest.mark.each_choice
+
 def test_publishing_needs_write(oauth_broker: Broker, limited, sees) -> None:
     witness, client = oauth_broker.subscriber(), limited(lacks="write")
     assert client.publish() is REFUSED
@@ -19,7 +20,6 @@ def test_publishing_needs_write(oauth_broker: Broker, limited, sees) -> None:
     assert (limited(lacks="configure").publish(), limited(lacks="read").publish()) == (DONE, DONE)
 
 
-@pytest.mark.each_choice
 @pytest.mark.parametrize("action", ACTIONS)
 def test_subscribing_needs_each_permission(oauth_broker: Broker, limited, sees, action: str) -> None:
     if action == "write":  # it is for the binding

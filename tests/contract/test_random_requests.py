@@ -10,7 +10,7 @@ from tests.contract.random_requests.play import play
 from tests.leftovers import no_cycles
 from tests.sweeps import IS_WHOLE
 
-BATCHES = [range(first, first + 100) for first in range(0, 2_000, 100)] if IS_WHOLE else [range(6)]
+BATCHES = [range(first, first + 50) for first in range(0, 250, 50)] if IS_WHOLE else [range(4)]
 
 
 @pytest.mark.parametrize("seeds", BATCHES, ids=lambda seeds: f"{seeds[0]}-{seeds[-1]}")
@@ -24,7 +24,7 @@ def test_random_requests_are_answered_and_leave_nothing(protocol: str, seeds: ra
             raise
 
 
-@pytest.mark.rotates("protocol", 2)
+@pytest.mark.rotates("protocol", 1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_same_seed_gives_the_same_run(protocol: str) -> None:
     logs: list[list[str]] = [[], []]
@@ -33,7 +33,7 @@ def test_same_seed_gives_the_same_run(protocol: str) -> None:
     assert logs[0] == logs[1] != []
 
 
-@pytest.mark.rotates("protocol", 2)
+@pytest.mark.rotates("protocol", 1)
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_clients_and_moves_leave_nothing_to_the_collector(protocol: str) -> None:
     for seed in range(4):

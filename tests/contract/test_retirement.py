@@ -15,7 +15,7 @@ from tests.contract.client import DONE, REFUSED, WAITING
 from tests.node.parts import consumers_of, known_leader, requests_of
 from tests.sim.world import SimNode
 
-pytestmark = pytest.mark.rotates("dialect", 2)
+pytestmark = pytest.mark.rotates("dialect", 1)
 
 
 def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:

@@ -11,6 +11,8 @@ from tests.contract.situations import TRANSACTIONAL, leave_room, set_alarm, stor
 from tests.node.parts import consumers_of, pressure_of
 from tests.sim.cutovers import cutover
 
+pytestmark = pytest.mark.each_choice
+
 FANOUT = pytest.mark.usefixtures("costly_topic")
 
 

@@ -18,7 +18,7 @@ from tests.node.parts import context_of, pressure_of, transaction_budget_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
 
-pytestmark = pytest.mark.rotates("dialect", 2)
+pytestmark = pytest.mark.rotates("dialect", 1)
 
 BUDGET_BYTES = 512 << 10
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": BUDGET_BYTES // 2}

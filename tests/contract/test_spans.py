@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import pytest
+
 from node.session.tracing.notes import TraceNote
 from tests.contract.broker import Broker
 from tests.contract.driver import Dialect
@@ -18,6 +20,7 @@ FEWER = {
 """Dialects without headers, or without a queue."""
 
 
+@pytest.mark.rotates("dialect", 2)
 def test_publish_wait_and_delivery_are_exported_once(start: Callable[..., Broker], dialect: Dialect) -> None:
     broker, notes = start(3), list[TraceNote]()
     for core in broker.cores.values():

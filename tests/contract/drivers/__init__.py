@@ -2,6 +2,8 @@
 
 from importlib import import_module
 
+import pytest
+
 from node.runtime.protocols import PROTOCOLS
 from tests.contract.driver import Dialect
 
@@ -14,3 +16,8 @@ def dialects() -> list[Dialect]:
 def main_dialects() -> list[Dialect]:
     """One for each column of the table of guarantees."""
     return [dialect for dialect in dialects() if not dialect.is_long]
+
+
+def as_params(chosen: list[Dialect]) -> list[object]:
+    """For `parametrize` or a fixture. `make test` takes only the main ones."""
+    return [pytest.param(each, marks=[pytest.mark.long] * each.is_long) for each in chosen]

@@ -46,7 +46,8 @@ def waits() -> dict[str, set[int]]:
         *(ROOT / "node/session").rglob("*.py"),
         *(ROOT / "node/protocols").glob("*/session/**/*.py"),
     ]:
-        for function in ast.walk(ast.parse(file.read_text())):
+        source = file.read_text()
+        for function in ast.walk(ast.parse(source if "yield" in source else "")):
             returns = ast.unparse(function.returns) if getattr(function, "returns", None) else ""
             if any(name in returns for name in SCRIPT_TYPES):
                 yields = [each for each in ast.walk(function) if isinstance(each, ast.Yield | ast.YieldFrom)]
