@@ -10,6 +10,8 @@ import itertools
 import random
 from functools import partial
 
+from cluster.cluster_time import TICK_MS
+from cluster.timeouts import ELECTION_TIMEOUT_MS
 from node.broker.version import NEWEST
 from node.links.interfaces import LinkContext
 from node.protocols.amqp091.session.session import AmqpSession
@@ -94,6 +96,8 @@ class Wire:
 class Broker(SingleNode):
     """Also the `Dialer` of its links. A user's password is its name. `sessions` makes them, by protocol."""
 
+    election_ticks = ELECTION_TIMEOUT_MS // TICK_MS  # with fewer, it would sleep less
+
     def __init__(self, network, name):
         self.network, self.name = network, name
         self.sessions = {"amqp": AmqpSession, "amqp10": partial(Amqp10Session, options=AMQP10_OPTIONS)}
@@ -101,6 +105,20 @@ class Broker(SingleNode):
         self._ends = {}
         self._numbers = itertools.count(1)
         super().__init__(NEWEST, draw_bytes=network.rng.randbytes)
+
+    def wait(self, ticks):
+        """Like the product's driver, it makes no turn without work, and sleeps while it is idle."""
+        core, end_ms = self.core, self.now_ms + ticks * TICK_MS
+        while True:
+            if core.has_pending_work():
+                self.turn()
+            due_ms = max(core.plan_tick(self.now_ms, may_sleep=True), self.now_ms + TICK_MS)
+            if due_ms > end_ms:
+                break
+            self.now_ms = due_ms
+            core.tick(due_ms)
+        self.now_ms = end_ms
+        core.set_clock(end_ms)
 
     def dial(self, uri, receiver):
         wire = Wire(self if uri.is_local else self.network.brokers.get(uri.host), uri, receiver)

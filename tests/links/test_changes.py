@@ -44,6 +44,7 @@ def restart_owner(site):
     site.wait(3)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_paused", [False, True])
 @pytest.mark.parametrize(("exchange", "key"), [("amq.topic", "b"), ("amq.direct", "a")])
 def test_a_new_binding_takes_over_the_buffer_with_its_order(site, is_paused, exchange, key):
@@ -78,6 +79,7 @@ def test_a_buffer_has_the_name_that_release_1_2_gave_it_also_after_a_change(site
     assert buffers(site) == [f"shovel.s.{key:016x}"]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_paused", [False, True])
 @pytest.mark.parametrize("source", OTHER_SOURCES.values(), ids=OTHER_SOURCES)
 def test_a_former_source_is_drained_also_by_a_later_owner(site, source, is_paused):

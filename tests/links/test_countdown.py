@@ -4,9 +4,10 @@ import pytest
 
 from node.links.amqp.source import AmqpSource
 from tests.links.managed import NAMES, Site, numbered
+from tests.sweeps import sweep
 
 BODIES = numbered(30)
-STEPS = range(20)
+STEPS = sweep(range(20), sample=range(2, 20, 5))
 
 
 def crash(site):

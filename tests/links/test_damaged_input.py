@@ -4,6 +4,7 @@ import pytest
 
 from node.links.interfaces import State
 from tests.links.queue_to_queue import BODIES, Scene
+from tests.sweeps import examples
 
 
 @pytest.mark.parametrize(
@@ -18,8 +19,8 @@ def test_other_protocol_is_named_as_the_cause(answer):
 
 
 def test_damaged_bytes_raise_nothing():
-    scene, failures = Scene([]), 0
-    for _ in range(150):
+    scene, rounds, failures = Scene([]), examples(160), 0
+    for _ in range(rounds):
         scene.publisher.publish("in", *BODIES[:3])
         link = scene.link()
         link.tick()
@@ -35,4 +36,4 @@ def test_damaged_bytes_raise_nothing():
                 scene.step()
         failures += link.status().state is State.FAILED
         link.abort()
-    assert 20 < failures < 150
+    assert rounds // 8 < failures < rounds

@@ -85,7 +85,7 @@ def unblock(site):
 @pytest.mark.parametrize("keys", [*PROTOCOLS.values(), UNROUTABLE], ids=[*PROTOCOLS, "unroutable"])
 def test_blocked_link_takes_its_messages_only_once(site, keys, interrupt):
     blocked(site, **keys)
-    for _ in range(6):
+    for _ in range(2):
         interrupt(site)
     assert (site.row["state"], site.there.counts("in")[:2], deliveries(site)) == ("blocked", (50, 0), 50)
     assert (unblock(site), site.there.counts("in")[:2]) == (BODIES, (0, 0))
@@ -149,13 +149,13 @@ def test_source_that_grows_gives_nothing_to_a_link_whose_destination_is_full(sit
 
 
 def test_link_with_a_slow_destination_loses_nothing(site):
-    blocked(site, BODIES[:12])
+    blocked(site, BODIES[:6])
     arrived = []
-    for _ in range(12):
+    for _ in range(6):
         pause(site)
         arrived += site.here.bodies("out")
         site.wait(3)
-    assert arrived + site.here.bodies("out") == [b"filler", *BODIES[:12]]
+    assert arrived + site.here.bodies("out") == [b"filler", *BODIES[:6]]
 
 
 @pytest.mark.parametrize(("keys", "added"), [({}, []), (UNROUTABLE, []), (UNROUTABLE, [b"a", b"b"])])

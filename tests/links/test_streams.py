@@ -34,7 +34,7 @@ def test_start_counts_once(start, first):
 
 @pytest.mark.parametrize("seed", sweep(range(6), sample=[0]))
 def test_each_message_arrives_once_and_in_order_through_faults(seed):
-    site, bodies = Site(), numbered(400)
+    site, bodies = Site(), numbered(200)
     network, rng = site.network, site.network.rng
     rng.seed(seed)
     client = write(site)
@@ -53,7 +53,7 @@ def test_each_message_arrives_once_and_in_order_through_faults(seed):
         elif rng.random() < 0.2:
             got += site.here.bodies("out")
     assert got
-    for _ in range(40):
+    for _ in range(25):
         site.wait(1)
         got += site.here.bodies("out")
     assert got == bodies

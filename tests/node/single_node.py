@@ -27,6 +27,8 @@ FIRST_UID = 1 << 16
 class SingleNode:
     """A node that is its own cluster, with one shard; everything that it writes is durable at once."""
 
+    election_ticks = 4
+
     def __init__(self, version: int = FLOOR, draw_bytes=bytes) -> None:
         self.disk = Disk()
         for group in (METADATA_GROUP, SHARD):
@@ -38,7 +40,12 @@ class SingleNode:
     def start(self, version: int) -> None:
         """Start a new process from what the disk holds."""
         options = HostOptions(
-            1, roster_of(1, 1), boot=self.now_ms, election_ticks=4, version=version, floor=min(version, FLOOR)
+            1,
+            roster_of(1, 1),
+            boot=self.now_ms,
+            election_ticks=self.election_ticks,
+            version=version,
+            floor=min(version, FLOOR),
         )
         self.spill_file = SimSpillFile()
         self.core = NodeCore(

@@ -10,6 +10,7 @@ from node.links.federation.exchange import RENEW_MS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.node.parts import health_of
+from tests.sweeps import sweep
 
 SET_UP_STEPS = 24
 """More than the round trips of a new connection."""
@@ -119,7 +120,7 @@ def test_no_message_is_missed_wherever_a_set_up_breaks(net, pair):
 def test_no_message_is_missed_while_two_owners_set_up(net, pair):
     up, down = pair
     publisher, sent = up.client(), []
-    for lead in range(SET_UP_STEPS // 2):
+    for lead in sweep(range(SET_UP_STEPS // 2), sample=[0, 5, 10]):
         net.kill_links(down.broker)
         net.settle()
         owners = []
@@ -152,7 +153,8 @@ def _lose_owner(net, down):
 def test_no_message_is_missed_after_a_late_request_of_a_set_up(net, pair):
     up, down = pair
     key = "eu.*"
-    for steps in range(4, 18):  # from the buffer's declaration to the consumer
+    # From the buffer's declaration to the consumer.
+    for steps in sweep(range(4, 18), sample=range(5, 18, 3)):
         net.kill_links(down.broker)
         net.start_links(down.broker)
         net.tick()
@@ -182,7 +184,7 @@ def test_a_late_unbind_spares_the_copy_of_a_later_connection(net, pair):
 
 def test_a_link_that_exists_again_outlives_a_late_request_of_its_clean_up(net, pair):
     up, down = pair
-    for steps in range(24):
+    for steps in sweep(range(SET_UP_STEPS), sample=range(2, SET_UP_STEPS, 4)):
         down.clear_policy()
         ended = net.wire_to("a")
         while all(wire is ended or wire.uri.host != "a" for wire in net.wires):

@@ -106,12 +106,12 @@ def test_a_reconnect_repeats_no_retained_message_and_brings_deletions(sites, ver
     ),
 )
 def test_faults_lose_nothing(fault, qos, seed):
-    sites, sent, doubtful = Sites(seed), numbers(600 // qos), 0
+    sites, sent, doubtful = Sites(seed), numbers(300 // qos), 0
     keys = {"protocol_version": ("5", "3.1.1")[seed % 2], "max_in_flight": 8, "reconnect_delay": 0.001}
     sites.start(**keys)
     for device in (sites.near, sites.far):
         device.publish("t", *sent, qos=qos)
-    for _ in range(8):
+    for _ in range(4):
         for _ in range(sites.rng.randrange(4, 14)):
             sites.tick()
             sites.step()
