@@ -6,7 +6,8 @@ from tests.amqp_client import Confirmed
 from tests.node.parts import backups_of, groups_of, replica_set_of
 from tests.sim.backups import Taken
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import client_of, declare, publish, run_until, started
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, publish
 
 
 class Load:
@@ -52,8 +53,7 @@ def fill(cluster: SimCluster, prefix: str = "q") -> int:
 
 
 def spread() -> tuple[SimCluster, int]:
-    cluster = started(5)
-    run_until(cluster, cluster.is_placed)
+    cluster = formed(5)
     assert all(replica_set_of(core).gateways for core in cluster.cores.values())
     return cluster, fill(cluster)
 

@@ -5,6 +5,7 @@ from functools import partial
 
 from cluster.membership.roster_changes import set_replicas
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.steps import client_of, declare, step, wait
 
 
@@ -19,8 +20,7 @@ class Scene:
     """Four nodes and the queue q, with a client at the one that has no replica of it."""
 
     def __init__(self, arguments: dict | None = None) -> None:
-        self.cluster = cluster = SimCluster(1, nodes=4, shards=4)
-        until(cluster, cluster.is_placed)
+        self.cluster = cluster = formed(4, 4)
         declare(cluster, client_of(cluster, 1), "q", arguments, durable=True)
         queue = cluster.cores[1].metadata.topology.queue("/", "q")
         assert queue is not None

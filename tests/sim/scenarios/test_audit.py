@@ -21,7 +21,9 @@ from node.session.audited_change import AuditedChange
 from tests.management.api.simulated import apis_of
 from tests.node.parts import requests_of, roster_at
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import client_of, declare, publish, started, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, publish, wait
+from tests.sweeps import sweep
 
 
 def audit_at(cluster: SimCluster, node: int, query: str = "") -> list[dict]:
@@ -50,7 +52,7 @@ def await_answer(cluster: SimCluster, client: SimClient, kind: type) -> None:
     ("action", "answer"), [("delete", methods.QueueDeleteOk), ("purge", methods.QueuePurgeOk)]
 )
 def test_answered_change_has_its_record_although_its_node_dies_at_once(action: str, answer: type) -> None:
-    cluster = started(shards=1)
+    cluster = formed(shards=1)
     node = leader_of(cluster, METADATA_GROUP)
     client = client_of(cluster, node)
     declare(cluster, client, "orders", durable=True)
@@ -66,7 +68,7 @@ def test_answered_change_has_its_record_although_its_node_dies_at_once(action: s
 
 def with_orders(action: str) -> tuple[SimCluster, SimClient]:
     """Three messages in a queue, or in a stream if they are to be truncated. The client is at node 1."""
-    cluster = started(shards=1)
+    cluster = formed(shards=1)
     client = client_of(cluster, 1)
     declare(
         cluster, client, "orders", {"x-queue-type": "stream"} if action == "truncated" else None, durable=True
@@ -136,10 +138,10 @@ def test_change_whose_intent_times_out_is_not_made_later(action: str) -> None:
     assert (count_orders(cluster), count_intents(cluster)) == (3, 0)
 
 
-@pytest.mark.parametrize("restarts", [False, True], ids=["stays down", "restarts"])
+@pytest.mark.parametrize("restarts", sweep([False, True], sample=[False]))
 def test_purge_has_its_record_although_its_node_dies_before_it_knows_the_outcome(restarts: bool) -> None:
     """The node dies as soon as the leader of the shard has the purge."""
-    cluster = started(shards=1)
+    cluster = formed(shards=1)
     node = next(each for each in cluster.running() if each != leader_of(cluster, 1))
     client = client_of(cluster, node)
     declare(cluster, client, "orders", durable=True)
@@ -181,7 +183,7 @@ def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_repl
 ) -> None:
     """The first leader dies when the stream has its page, and the outbox still has it too."""
     monkeypatch.setattr(audit_archiver, "PAGE_BYTES", 1_000)
-    cluster = started(nodes=5, shards=1)
+    cluster = formed(nodes=5, shards=1)
     first, names = leader_of(cluster, AUDIT_SHARD), [f"v{number}" for number in range(40)]
     stream = streams_of(BROKER_OWNER.user_class, Tier.LASTING)[1]
     for name in names:
@@ -246,7 +248,7 @@ def test_flood_through_all_nodes_spares_what_others_did_before_and_after_an_upgr
 
 
 def test_drain_and_removal_of_a_node_are_recorded() -> None:
-    cluster = started(nodes=4, shards=1)
+    cluster = formed(nodes=4, shards=1)
     assert apis_of(cluster)[1]("PUT", "cluster/members/n4/drain").status == 204
     deadline_ms = cluster.world.now_ms + 60_000
     while roster_at(cluster.cores[1]).named("n4") is not None:

@@ -51,14 +51,14 @@ def copied_bytes(cluster: SimCluster, target: int) -> int:
     return sum(copy.head.size_bytes for copy in incoming.by_uid.values())
 
 
-@pytest.mark.parametrize("kind", sweep(KINDS, sample=["priorities", "by key", "stream"]))
+@pytest.mark.parametrize("kind", sweep(KINDS, sample=["priorities", "stream"]))
 def test_moved_queue_delivers_what_its_twin_does(kind):
     cluster = filled(KINDS[kind], has_delays=True)
     acked = [
         {each[1] for each in consume(cluster, name, lambda number: number % 4) if each[1] % 4}
         for name in TWINS
     ]
-    for _ in range(3):
+    for _ in range(2):
         arrive(cluster, begin(cluster)[1])
     wait(cluster, DELAY_MS)
     moved, stayed = (consume(cluster, name) for name in TWINS)

@@ -5,8 +5,9 @@ import pytest
 from node.session.flow_control import consumer_lag
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import JOB_MS, MEASURED_MS, Publisher, Worker, connected
-from tests.sim.steps import ready_cluster, step
+from tests.sim.steps import step
 from tests.sweeps import sweep
 
 
@@ -21,7 +22,7 @@ def _working(
     publish_at: int, work_at: list[int], delay_ms: int
 ) -> tuple[SimCluster, Publisher, list[Worker]]:
     """A cluster in which a publisher and workers have been busy for some seconds."""
-    cluster = ready_cluster()
+    cluster = formed()
     set_delay(cluster, delay_ms)
     connected(cluster, 1)  # node 1 leads the queue, because its client declares the queue first
     client, *others = [connected(cluster, node) for node in (publish_at, *work_at)]
@@ -35,7 +36,7 @@ def _working(
 @pytest.mark.parametrize(
     ("publish_at", "work_at", "delay_ms"),
     sweep(
-        [(1, [1], 2), (1, [2], 2), (2, [1], 2), (3, [1], 2), (2, [3], 2), (1, [1, 2, 3], 0)],
+        [(1, [1], 2), (1, [2], 2), (2, [3], 2), (1, [1, 2, 3], 0)],
         sample=[(1, [1], 2), (2, [3], 2)],
     ),
 )

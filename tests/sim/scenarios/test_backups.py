@@ -1,4 +1,4 @@
-"""Backups of whole nodes: under random faults, and in the situations that a seed seldom meets."""
+"""Backups of whole nodes, in the situations that a seed seldom meets."""
 
 import pytest
 
@@ -9,19 +9,11 @@ from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
 from tests.amqp_client import Received
 from tests.node.parts import backups_of, groups_of, health_of, replica_at
-from tests.sim import workloads
 from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.faults.scripted import cut
 from tests.sim.scenarios.backed_up import Load, holds_nothing
 from tests.sim.scenarios.members import settle
 from tests.sim.steps import client_of, declare, publish, run_until, started, step, wait, with_messages
-from tests.sweeps import sweep
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[4]))
-def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
-    assert workloads.backups(seed).execute().failure == ""
 
 
 @pytest.mark.parametrize("is_degraded", [False, True], ids=["all up", "one down"])

@@ -16,8 +16,9 @@ from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut
 from tests.sim.recovery import depths
 from tests.sim.scenarios.backed_up import Load, fill, is_released, messages_in, spread
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.members import settle
-from tests.sim.steps import run_until, started, wait
+from tests.sim.steps import run_until, wait
 from tests.sim.world import SimNode
 
 
@@ -43,6 +44,7 @@ def test_all_nodes_serve_whole_backups_at_once() -> None:
     assert is_released(cluster)
 
 
+@pytest.mark.long
 def test_backup_under_load_has_all_that_was_confirmed_and_pauses_briefly() -> None:
     cluster, count = spread()
     loads = [Load(cluster, node) for node in (2, 3, 4)]
@@ -78,7 +80,7 @@ def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest
 
 @pytest.mark.long
 def test_increment_follows_moves_and_added_shards_and_is_restored_into_a_larger_cluster() -> None:
-    cluster = started(3)
+    cluster = formed(3)
     count = fill(cluster)
     first = finish(cluster, 1, begin(cluster, 1))
     for name in "abc":

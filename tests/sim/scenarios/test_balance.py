@@ -11,7 +11,8 @@ from node.control.processes import with_process_count
 from node.control.usage_reports import DiskGauges
 from tests.node.parts import host_of, known_leader
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import placed, step
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import step
 from tests.sweeps import sweep
 
 GIB = 1 << 30
@@ -25,7 +26,7 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_busy_shards_move_apart_and_then_rest() -> None:
-    cluster = placed(4, 8)
+    cluster = formed(4, 8)
     placements = cluster.roster.placements
     busy = [gid for gid in range(1, 9) if placements[gid].leader == 1]
     client = SimClient(cluster, 2)
@@ -55,7 +56,7 @@ def test_busy_shards_move_apart_and_then_rest() -> None:
 
 
 def test_drain_waits_for_room_and_says_so() -> None:
-    cluster = placed(4, 4)
+    cluster = formed(4, 4)
     set_disks(cluster, GIB // 2)
     cluster.request(1, partial(roster_changes.drain, names=["n4"], unfit={}))
     cluster.world.run(until_ms=cluster.world.now_ms + 4_000)
@@ -69,7 +70,7 @@ def test_drain_waits_for_room_and_says_so() -> None:
 
 @pytest.mark.parametrize("nodes", sweep([1, 2, 3], sample=[2]))
 def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
-    cluster = placed(nodes, 4)
+    cluster = formed(nodes, 4)
     for name in ("n1+2", "n1+3"):
         cluster.join(name)
     for processes in (3, 2, 1):

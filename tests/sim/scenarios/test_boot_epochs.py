@@ -5,8 +5,9 @@ import pytest
 from cluster.replication.envelope import Envelope
 from tests.node.parts import replica_at
 from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import connected
-from tests.sim.steps import placed, step
+from tests.sim.steps import step
 from tests.sim.world import SimNode
 
 DAY_MS = 86_400_000
@@ -23,7 +24,7 @@ def test_node_serves_after_a_process_with_a_higher_boot_epoch(
     nodes: int, *, only_in_shard: bool, is_blank: bool
 ) -> None:
     """The others have restarted, so only the groups remember it: all, or a shard of which the node has no replica."""
-    cluster = placed(nodes, 1)
+    cluster = formed(nodes, 1)
     world = cluster.world
     metadata = replica_at(cluster.cores[1], 0)
     node = max({*cluster.gateways(1)} - {metadata.leader}) if only_in_shard else 3

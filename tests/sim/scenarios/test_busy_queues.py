@@ -7,8 +7,12 @@ from node.broker.metadata import changes
 from node.control.queue_moves import busy_queues, policy, traffic
 from node.session.topology.moving_queues import MovingQueues
 from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.moving import Stream
-from tests.sim.steps import client_of, placed, record_of, until, wait
+from tests.sim.steps import client_of, record_of, until, wait
+
+FOLLOW_MS = 5_000
+"""A queue follows its clients within this time, if it does."""
 
 
 @pytest.fixture(autouse=True)
@@ -23,7 +27,7 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def with_streams(*seats: tuple[int, int, int]) -> tuple[SimCluster, list[Stream]]:
     """Four nodes. A seat has the nodes of a queue's leader, publisher and consumer."""
-    cluster, streams = placed(4, 4), []
+    cluster, streams = formed(4, 4), []
     shards = {place.leader: gid for gid, place in enumerate(cluster.roster.placements)}
     for number, (leader, *nodes) in enumerate(seats):
         flags = {"durable": True, "exclusive": False, "auto_delete": False}
@@ -48,7 +52,8 @@ def outcomes(cluster: SimCluster) -> tuple[int, int]:
 
 def test_queues_follow_their_publishers_and_the_numbers_do_not_undo_that() -> None:
     cluster, streams = with_streams((1, 4, 4), (2, 4, 1), (3, 4, 2))
-    wait(cluster, 14_000)
+    until(cluster, lambda: outcomes(cluster) == (3, 0), 14_000)
+    wait(cluster, 3_000)
     assert leaders(cluster, streams) == [4, 4, 4] and outcomes(cluster) == (3, 0)
     for stream in streams:
         stream.check()
@@ -111,7 +116,8 @@ def test_busy_queues_of_one_shard_spread(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(busy_queues, "MEAN_LOAD_MIN", 1)
     monkeypatch.setattr(policy, "choose_moves", lambda *_: {})
     cluster, streams = with_streams((1, 1, 1), (1, 1, 1))
-    wait(cluster, 12_000)
+    until(cluster, lambda: outcomes(cluster) == (1, 0), 12_000)
+    wait(cluster, 3_000)
     assert len(set(leaders(cluster, streams))) == 2 and outcomes(cluster) == (1, 0)
     for stream in streams:
         stream.check()
@@ -123,8 +129,8 @@ def test_queue_whose_consumer_holds_a_message_follows_too() -> None:
     holder.amqp.qos(1, 1)
     holder.amqp.consume(1, stream.queue)
     holder.flush()
-    wait(cluster, 6_000)
-    assert leaders(cluster, [stream]) == [4] and outcomes(cluster) == (1, 0)
+    until(cluster, lambda: outcomes(cluster) == (1, 0), FOLLOW_MS)
+    assert leaders(cluster, [stream]) == [4]
 
 
 def test_backlog_does_not_follow(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,12 +139,12 @@ def test_backlog_does_not_follow(monkeypatch: pytest.MonkeyPatch) -> None:
     holder = client_of(cluster, 4)
     holder.amqp.consume(1, stream.queue)
     holder.flush()
-    wait(cluster, 6_000)
+    wait(cluster, FOLLOW_MS)
     assert outcomes(cluster) == (0, 0)
 
 
 def test_nothing_follows_without_move_queues() -> None:
     cluster, _ = with_streams((1, 4, 4))
     cluster.cores[1].loops.moves.policy.is_enabled = False
-    wait(cluster, 6_000)
+    wait(cluster, FOLLOW_MS)
     assert outcomes(cluster) == (0, 0)

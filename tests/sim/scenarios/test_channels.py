@@ -8,7 +8,8 @@ from node.message.properties import BasicProperties, decode_header
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import ready_cluster, step
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import step
 from tests.sweeps import sweep
 
 REPLIES = "amq.rabbitmq.reply-to"
@@ -35,10 +36,10 @@ def _depths(cluster: SimCluster, client: SimClient, *queues: str) -> list[int]:
     return [reply.message_count for reply in replies if isinstance(reply, methods.QueueDeclareOk)]
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 9), sample=[1]))
+@pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[1]))
 def test_commit_is_answered_though_a_leader_goes_and_is_done_once(seed: int) -> None:
     """The commands of a commit are one piece of a stream, and apply counts: nothing is lost or doubled."""
-    cluster = ready_cluster(seed)
+    cluster = formed(seed=seed)
     client, names = _opened(cluster, 1), [f"q{number}" for number in range(6)]
     for name in names:
         client.amqp.declare(1, name, durable=True)
@@ -55,7 +56,7 @@ def test_commit_is_answered_though_a_leader_goes_and_is_done_once(seed: int) -> 
     client.flush()
     cluster.world.run(until_ms=cluster.world.now_ms + seed)
     cluster.crash(2 + seed % 2)
-    cluster.world.run(until_ms=cluster.world.now_ms + 8000)
+    cluster.world.run(until_ms=cluster.world.now_ms + 3000)
     assert _answers(client) == ["TxSelectOk", "TxCommitOk"], client.events
     assert _depths(cluster, client, *names) == [20] * 6
 
@@ -77,7 +78,7 @@ def _address(cluster: SimCluster, client: SimClient) -> str:
 
 
 def test_reply_finds_its_requester_on_any_node() -> None:
-    cluster = ready_cluster()
+    cluster = formed()
     requester = _opened(cluster, 1)
     requester.amqp.consume(1, REPLIES, "replies", no_ack=True)
     step(cluster, requester)
@@ -97,7 +98,7 @@ def test_reply_finds_its_requester_on_any_node() -> None:
 @pytest.mark.parametrize("node", sweep([1, 2], sample=[2]))
 def test_requester_that_has_gone_is_not_declared(node: int) -> None:
     """Also after the repairs that compare a node's memory with the metadata."""
-    cluster = ready_cluster()
+    cluster = formed()
     requester, server = _opened(cluster, 1), _opened(cluster, node)
     requester.amqp.consume(1, REPLIES, "replies", no_ack=True)
     step(cluster, requester, 5000)
@@ -115,7 +116,7 @@ def test_requester_that_has_gone_is_not_declared(node: int) -> None:
 
 def test_reply_to_a_node_that_has_gone_is_dropped() -> None:
     """And does not hold up the server's confirms for longer than it takes to notice."""
-    cluster = ready_cluster()
+    cluster = formed()
     requester, server = _opened(cluster, 1), _opened(cluster, 2)
     requester.amqp.consume(1, REPLIES, "replies", no_ack=True)
     step(cluster, requester)

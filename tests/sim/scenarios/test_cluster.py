@@ -10,11 +10,12 @@ from tests.node.parts import replica_at
 from tests.sim.cluster import SimClient
 from tests.sim.steps import ready_cluster, step
 from tests.sim.world import SimNode
+from tests.sweeps import sweep
 
 
 @pytest.mark.parametrize(
     ("producer", "consumer"),
-    [(1, 2), pytest.param(2, 3, marks=pytest.mark.long), pytest.param(3, 1, marks=pytest.mark.long), (1, 1)],
+    sweep([(1, 2), (2, 3), (3, 1), (1, 1)], sample=[(1, 2)]),
 )
 def test_publish_on_one_node_consume_on_another(producer: int, consumer: int) -> None:
     """Every ordered pair of nodes serves a queue declared on either."""

@@ -10,8 +10,10 @@ from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received, Replied
 from tests.node.parts import known_leader, replica_at, roster_at, snapshot_senders_of
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.moving import begin, is_at_rest
-from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
+from tests.sim.steps import client_of, declare, record_of, step, until, wait
+from tests.sweeps import sweep
 
 SHOP = {"x-colocate": "shop"}
 
@@ -27,8 +29,7 @@ def fill(cluster: SimCluster, client: SimClient, queue: str, count: int, size_by
 
 
 def with_group(*names: str) -> tuple[SimCluster, SimClient]:
-    cluster = started(3, 2)
-    until(cluster, cluster.is_placed)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     for name in names:
         client.amqp.declare(1, name, SHOP, durable=True)
@@ -50,7 +51,7 @@ def arrive_together(cluster: SimCluster, target: int) -> None:
 
 
 def test_queues_that_are_declared_at_once_through_different_nodes_share_a_shard():
-    cluster = started()
+    cluster = formed()
     for client in [client_of(cluster, node) for node in (1, 2, 3)]:
         client.amqp.declare(1, f"q{client.node}", SHOP, durable=True)
         client.flush()
@@ -60,8 +61,7 @@ def test_queues_that_are_declared_at_once_through_different_nodes_share_a_shard(
 
 @pytest.mark.parametrize(("nodes", "largest"), [(3, 2), pytest.param(5, 3, marks=pytest.mark.long)])
 def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes, largest):
-    cluster = started(nodes, nodes)
-    until(cluster, cluster.is_placed)
+    cluster = formed(nodes, nodes)
     for node in (1, 2, 3):
         client = client_of(cluster, node)
         declare(cluster, client, f"q{node}", durable=True)
@@ -81,7 +81,7 @@ def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes
 def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
     monkeypatch.setattr(gathering, "RETRY_MS_MIN", 1_000)
     monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
-    cluster = started()
+    cluster = formed()
     for node in (1, 2):
         client = client_of(cluster, node)
         declare(cluster, client, f"q{node}", durable=True)
@@ -107,8 +107,7 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
 
 
 def test_group_that_fits_none_of_its_shards_gathers_in_another():
-    cluster = started(5, 5)
-    until(cluster, cluster.is_placed)
+    cluster = formed(5, 5)
     for node in (1, 2):
         declare(cluster, client_of(cluster, node), f"q{node}", durable=True)
     homes, core = shards_of(cluster), cluster.cores[1]
@@ -139,7 +138,7 @@ def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatc
     )
 
 
-@pytest.mark.parametrize("moment", ["begun", "sealed"])
+@pytest.mark.parametrize("moment", sweep(["begun", "sealed"], sample=["sealed"]))
 def test_group_stays_together_when_the_leader_of_its_source_dies(moment):
     cluster, client = with_group("q", "out")
     for name in ("q", "out"):

@@ -14,7 +14,9 @@ from tests.node.parts import replica_at
 from tests.sim.backups import begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.page_cache import ColdDisks
-from tests.sim.steps import client_of, declare, started, step, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, step, wait
+from tests.sweeps import sweep
 
 COUNT = 60
 BODIES = [b"%d" % number for number in range(COUNT)]
@@ -30,7 +32,7 @@ def tiny_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def filled(nodes: int = 1) -> SimCluster:
     """`kept` and `doomed` have an entry for each message. On a single node, all are compacted."""
-    cluster = started(nodes, shards=1)
+    cluster = formed(nodes, shards=1)
     client = client_of(cluster, 1)
     for queue in ("kept", "doomed"):
         declare(cluster, client, queue, durable=True)
@@ -95,7 +97,7 @@ def test_deletion_frees_all_rows_without_further_entries() -> None:
     assert stored(cluster) == COUNT
 
 
-@pytest.mark.parametrize("steps", [0, 8, 16, 32])
+@pytest.mark.parametrize("steps", sweep([0, 8, 16, 32], sample=[0, 16]))
 def test_restart_during_a_deletion_frees_its_rows_and_no_others(steps: int) -> None:
     cluster = filled()
     begin_deletion(cluster)

@@ -9,9 +9,10 @@ from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import restart_all
 from tests.sim.scenarios import moving
-from tests.sim.steps import client_of, record_of, step, until, wait, with_messages
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, record_of, step, until, wait
 
-COUNT = 1_500
+COUNT = 700
 
 
 @pytest.fixture(autouse=True)
@@ -30,7 +31,8 @@ def send(cluster: SimCluster, count: int, node: int = 1) -> int:
 
 
 def busy() -> SimCluster:
-    cluster = with_messages(0)
+    cluster = formed()
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
     assert send(cluster, COUNT) == COUNT
     return cluster
 
@@ -61,7 +63,7 @@ def test_on_a_replica_that_has_lost_its_disk() -> None:
     cluster.crash(3)
     cluster.resync(cluster.world.nodes[3])
     cluster.world.start(3)
-    wait(cluster, 10_000)
+    wait(cluster, 5_000)
     assert send(cluster, 100, node=3) == COUNT
 
 

@@ -18,7 +18,8 @@ from tests.amqp_client import Received
 from tests.node.parts import known_leader
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
-from tests.sim.steps import client_of, record_of, started, step, until, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, record_of, step, until, wait
 
 BODIES = [b"1", b"2", b"3"]
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
@@ -36,7 +37,7 @@ def with_rejected(
     arguments: dict[str, Any], target: dict[str, Any], **flags: bool
 ) -> tuple[SimCluster, SimClient]:
     """The client has yet to send its reject of all `BODIES`."""
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     client.amqp.declare(1, "dead", target, durable=True)
     client.amqp.declare(1, "q", TO_DEAD | arguments, durable=True, **flags)
@@ -145,7 +146,7 @@ def test_waiting_dead_letters_are_given_up_with_their_target(deleted: str) -> No
 
 
 def test_messages_that_are_moved_just_before_a_delete_arrive() -> None:
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     for name in ("q", "dead"):
         client.amqp.declare(1, name, durable=True)
@@ -188,7 +189,7 @@ def test_queue_whose_deletion_was_interrupted_goes_on_with_its_numbers() -> None
 
 def test_message_that_was_due_before_its_queue_expired_is_a_dead_letter_after_an_outage() -> None:
     """Clients delay messages by a queue whose x-expires is a little longer than its x-message-ttl."""
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     client.amqp.declare(1, "dead", durable=True)
     client.amqp.declare(1, "q", TO_DEAD | {"x-message-ttl": 1_000, "x-expires": 1_500}, durable=True)
@@ -215,7 +216,7 @@ def test_mandatory_message_is_returned_once_a_client_knows_that_its_queue_has_en
 ) -> None:
     """The shard's leader is slow to delete the name. Of a lost socket, the publisher learns by a passive declare."""
     monkeypatch.setattr(Reconciler, "delete_expired", lambda *_: None)
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client, publisher = client_of(cluster, 1), client_of(cluster, node)
     client.amqp.declare(1, "q", auto_delete=True, exclusive=is_exclusive)
     client.amqp.consume(1, "q", "c")

@@ -10,7 +10,8 @@ from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control.unread_deliveries import SocketBacklog
 from tests.amqp_client import Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import client_of, declare, started, step, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, step, wait
 
 BODY = bytes(16 << 10)
 COUNT = 64
@@ -24,7 +25,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> SimCluster:
     monkeypatch.setattr(exclusive_backlogs, "SHARE_BYTES_MAX", 128 << 10)
     monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", 64 << 10)
     monkeypatch.setattr(stalls, "STALL_MS", STALL_MS)
-    return started(1, 1)
+    return formed(1, 1)
 
 
 def subscriber(cluster: SimCluster, name: str, *, consumes: bool = True) -> SimClient:

@@ -20,7 +20,9 @@ from tests.management.advice import advice_of
 from tests.management.api.simulated import apis_of
 from tests.node.parts import backlogs_of, context_of
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import client_of, declare, publish, started, step, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, publish, step, wait
+from tests.sweeps import sweep
 
 SHARE_BYTES, RESERVE_BYTES = 512 << 10, 128 << 10
 BODY = bytes(16 << 10)
@@ -29,7 +31,7 @@ FLOOD = 3 * SHARE_BYTES // len(BODY)
 
 def small_cluster(nodes: int = 1) -> SimCluster:
     """Its nodes measure their memory once, while their queues are empty."""
-    cluster = started(nodes, 1)
+    cluster = formed(nodes, 1)
     for core in cluster.cores.values():
         core.memory_reports.report(
             SHARE_DIVISOR * SHARE_BYTES + HEADROOM_RESERVES * RESERVE_BYTES, RESERVE_BYTES
@@ -104,7 +106,7 @@ def alarm_of(cluster: SimCluster) -> Callable[[], str]:
     return lambda: "".join([each.text for each in status.status().alarms if each.name == "slow_subscriber"])
 
 
-@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("node", sweep([1, 2], sample=[2]))
 def test_stalled_subscriber_holds_up_nobody_and_later_gets_all_in_order(node: int) -> None:
     cluster = small_cluster(3)
     slow = subscriber(cluster, "slow")

@@ -6,7 +6,8 @@ from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ChannelGone, ConnectionGone, Received, Replied
 from tests.node.parts import transients_of
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.steps import client_of, close_reason, declare, ready_cluster, run_until, step, until, wait
+from tests.sim.steps import client_of, close_reason, declare, run_until, started, step, until, wait
+from tests.sweeps import sweep
 
 
 def lone_client() -> tuple[SimCluster, SimClient]:
@@ -48,7 +49,7 @@ def test_exclusive_queue_ends_in_order_when_its_client_leaves_with_messages_in_f
 
 def with_owner(node: int = 3) -> tuple[SimCluster, SimClient, SimClient]:
     """The owner of the queue `mine`, and a client of another node."""
-    cluster = ready_cluster()
+    cluster = started()
     owner, other = client_of(cluster, node), client_of(cluster, node % 3 + 1)
     declare(cluster, owner, "mine", exclusive=True)
     other.events.clear()
@@ -60,6 +61,7 @@ def answers(client: SimClient) -> list[int]:
     return [each.reply_code if isinstance(each, ChannelGone) else 200 for each in client.events]
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("node", [1, 2, 3])
 @pytest.mark.parametrize("fault", ["crash", "restart", "pause", "isolate"])
 def test_client_of_a_failed_node_declares_its_queue_again_at_once(node: int, fault: str) -> None:
@@ -72,7 +74,7 @@ def test_client_of_a_failed_node_declares_its_queue_again_at_once(node: int, fau
     assert answers(successor) == [200]
 
 
-@pytest.mark.parametrize("node", [1, 2, 3])
+@pytest.mark.parametrize("node", sweep([1, 2, 3], sample=[1]))
 def test_answer_of_a_restarted_node_is_not_taken_for_that_of_the_owner(node: int) -> None:
     cluster, _, successor = with_owner(node)
     cluster.world.cut(node, successor.node)

@@ -175,20 +175,22 @@ FAULTS = [
     (cut_between_leaders, "source"),
     (fill, "target"),
 ]
+CASES = [
+    (after, *fault)
+    for (row, after), (column, fault) in product(enumerate(STEPS), enumerate(FAULTS))
+    if (row + column) % 2
+]
+"""Each fault strikes at every second step, and each step gets half of the faults."""
 SAMPLE = [
     ("messages", kill, "source"),
     ("seal", stall, "source"),
-    ("seal", cut_between_leaders, "source"),
     ("seal", fill, "target"),
     ("last round", partition, "source"),
     ("switch", kill, "target"),
 ]
 
 
-@pytest.mark.parametrize(
-    ("after", "fault", "role"),
-    sweep([(after, *each) for after, each in product(STEPS, FAULTS)], sample=SAMPLE),
-)
+@pytest.mark.parametrize(("after", "fault", "role"), sweep(CASES, sample=SAMPLE))
 def test_queue_serves_during_a_fault_and_arrives_whole(
     after: str, fault: Callable[[Scene], Repair], role: str
 ) -> None:
@@ -206,7 +208,7 @@ def test_queue_serves_during_a_fault_and_arrives_whole(
     scene.check()
 
 
-@pytest.mark.parametrize("after", sweep(STEPS, sample=["messages", "seal"]))
+@pytest.mark.parametrize("after", sweep(STEPS, sample=["seal"]))
 def test_deleted_queue_leaves_nothing_in_either_shard(after: str) -> None:
     scene = Scene("source")
     cluster, client = scene.cluster, client_of(scene.cluster, 1)

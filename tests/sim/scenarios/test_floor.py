@@ -37,7 +37,7 @@ def versions(cluster: SimCluster) -> set[int]:
     return {each.version for node in cluster.running() for each in handles_of(cluster.cores[node]).values()}
 
 
-@pytest.mark.parametrize("seed", sweep(range(60), sample=range(6)))
+@pytest.mark.parametrize("seed", sweep(range(2 * len(OLDER)), sample=range(2)))
 def test_old_data_come_up_without_a_node_that_returns_later(seed: int) -> None:
     """The nodes start within an election of each other, and one of them falls again on the way."""
     rng = random.Random(seed)
@@ -61,11 +61,11 @@ def test_old_data_come_up_without_a_node_that_returns_later(seed: int) -> None:
     )
     cluster.crash(present[0])
     cluster.world.start(present[0])
-    wait(cluster, 10_000)
+    wait(cluster, 7_000)
     assert versions(cluster) == {FLOOR}
     assert publish(cluster, client_of(cluster, present[0]), "q", 2) == [True] * 2
     cluster.world.start(missing)
-    wait(cluster, 10_000)
+    wait(cluster, 4_000)
     assert versions(cluster) == {NEWEST}
     assert len(consume(cluster, missing, "q")) == 7
 

@@ -12,7 +12,8 @@ from node.control.queue_moves import copy_sender, disk_policy, explanation, poli
 from node.control.usage_reports import DiskGauges
 from tests.node.parts import health_of, host_of, snapshot_senders_of
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, record_of, step, until, wait
 
 NAMES = [f"q{number}" for number in range(8)]
 COUNT = 10
@@ -52,7 +53,7 @@ def limit_disk(cluster: SimCluster, node: int, capacity_bytes: int) -> None:
 
 def grown(joining: str = "abc", *, shared: int = 0, together: int = 0, is_enabled: bool = True) -> SimCluster:
     """The first queues have the same messages, or are kept together. The last one is a stream."""
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = client_of(cluster, 1)
     for number, name in enumerate(NAMES):
         arguments = {"x-colocate": "g"} if number < together else {}
@@ -166,7 +167,7 @@ def test_plans_are_cancelled_when_their_target_fills_up(monkeypatch: pytest.Monk
 
 
 def test_queue_that_an_operator_has_placed_is_not_packed_after_a_restart() -> None:
-    cluster = started(1, 3)
+    cluster = formed(1, 3)
     client = client_of(cluster, 1)
     for name in NAMES[:4]:
         declare(cluster, client, name, durable=True)

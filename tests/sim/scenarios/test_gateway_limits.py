@@ -8,13 +8,14 @@ from node.broker.metadata.records import Scope
 from node.session.flow_control import consumer_lag, unread_deliveries
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import JOB_MS, MEASURED_MS, Publisher, Worker, connected
-from tests.sim.steps import placed, step
+from tests.sim.steps import step
 
 
 def with_queue() -> tuple[SimCluster, int, list[int]]:
     """A cluster with the queue q; its leader, and its two gateways."""
-    cluster = placed(5, 1)
+    cluster = formed(5, 1)
     connected(cluster, 1)
     record = cluster.cores[1].metadata.topology.queue("/", "q")
     assert record is not None

@@ -12,6 +12,7 @@ from tests.amqp_client import AmqpClient, ChannelGone, Received, Replied
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
 from tests.sim.cluster import SimClient
 from tests.sim.scenarios.latency import answer_ms, took_ms
+from tests.sweeps import sweep
 
 
 class Scene:
@@ -64,7 +65,7 @@ def one_read(node: int) -> dict[str, int]:
     return {"shard reads": 1} | ({"shard rounds of heartbeats": 1} if node == 1 else {})
 
 
-@pytest.mark.parametrize("node", [1, 2])
+@pytest.mark.parametrize("node", sweep([1, 2], sample=[2]))
 def test_each_habit_takes_what_it_must(node: int) -> None:
     """A redeclared queue needs its read, because the answer has the count of its messages."""
     scene = Scene()

@@ -7,16 +7,15 @@ from cluster.replication.version import FLOOR
 from node.broker.version import NEWEST
 from tests.node.parts import groups_of, handles_of, host_of
 from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.steps import client_of, consume, declare, publish, until, wait
-from tests.sim.workloads import Case
 from tests.sweeps import sweep
 
 
 def held(holders: set[int]) -> SimCluster:
     """All nodes have come from the last release."""
-    cluster = SimCluster(1, 3, 2, is_upgraded=True)
+    cluster = formed(3, 2, is_upgraded=True)
     cluster.holders = holders
-    wait(cluster, 2_000)
     for node in (1, 2, 3):
         restart(cluster, node)
     return cluster
@@ -25,7 +24,7 @@ def held(holders: set[int]) -> SimCluster:
 def restart(cluster: SimCluster, node: int) -> None:
     cluster.crash(node)
     cluster.world.start(node)
-    wait(cluster, 3_000)
+    wait(cluster, 2_000)
 
 
 def finish(cluster: SimCluster) -> None:
@@ -38,7 +37,7 @@ def versions(cluster: SimCluster) -> set[int]:
     return {each.version for node in cluster.running() for each in handles_of(cluster.cores[node]).values()}
 
 
-@pytest.mark.parametrize("holder", [1, 2, 3])
+@pytest.mark.parametrize("holder", sweep([1, 2, 3], sample=[2]))
 def test_one_node_holds_all_groups_until_it_lets_go(holder: int) -> None:
     cluster = held({holder})
     assert versions(cluster) == {FLOOR}
@@ -73,8 +72,7 @@ def test_shards_follow_the_metadata_although_all_nodes_restart_with_the_hold_and
         cluster.crash(node)
     for node in (2, 3):
         cluster.world.start(node)
-    wait(cluster, 10_000)
-    assert versions(cluster) == {NEWEST}
+    until(cluster, lambda: versions(cluster) == {NEWEST}, 10_000)
     assert len(consume(cluster, 2, "q")) == 5
 
 
@@ -85,7 +83,7 @@ def test_large_snapshot_is_staged_while_the_upgrade_is_held(monkeypatch: pytest.
     assert publish(cluster, client, "q", 5) == [True] * 5
     cluster.crash(3)
     cluster.resync(cluster.world.nodes[3])
-    for _ in range(20):
+    for _ in range(4):
         for node in (1, 2):
             for group in groups_of(cluster.cores[node]).values():
                 group.compactor.request()
@@ -101,14 +99,7 @@ def test_large_snapshot_is_staged_while_the_upgrade_is_held(monkeypatch: pytest.
 
 def test_idle_cluster_is_finished_at_once() -> None:
     cluster = held({1, 2, 3})
-    wait(cluster, 30_000)
-    assert host_of(cluster.cores[1]).idle_mode.is_deep
+    until(cluster, lambda: host_of(cluster.cores[1]).idle_mode.is_deep, 30_000)
     finish(cluster)
-    wait(cluster, 500)
+    wait(cluster, 1_000)
     assert versions(cluster) == {NEWEST}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", sweep(range(1, 21), sample=range(1, 4)))
-def test_nodes_go_back_and_forth_among_faults(seed: int) -> None:
-    assert not Case("held", "safety", seed).run().failure

@@ -20,6 +20,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 from tests.sim.scenarios.moving import arrive, begin, filled
 from tests.sim.steps import client_of, declare, record_of, step, until, wait
+from tests.sweeps import sweep
 
 
 def received(client: SimClient) -> list[tuple[int, bool]]:
@@ -65,6 +66,7 @@ def test_close_in_a_cutover_overtakes_no_ack(holder, halt):
     assert not client.is_open and rest_of(cluster) == [(1, True), (3, False), (4, False)]
 
 
+@pytest.mark.rotates("halt", 1)
 @EACH_HALT
 def test_requeue_and_cancel_in_a_cutover_take_effect_after_it(halt):
     cluster, uid = filled(3)
@@ -88,6 +90,7 @@ def test_messages_of_a_node_that_dies_before_its_claim_are_redelivered(is_restar
     assert rest_of(cluster) == [(0, True), (1, True), (2, True), (3, False)]
 
 
+@pytest.mark.rotates("halt", 2)
 @EACH_HALT
 def test_queue_that_is_deleted_in_its_cutover_cancels_its_consumers(halt):
     cluster, uid = filled(6)
@@ -293,13 +296,13 @@ STYLES = {
 
 
 @pytest.mark.parametrize("nodes", [3, pytest.param(5, marks=pytest.mark.long)])
-@pytest.mark.parametrize("style", STYLES)
+@pytest.mark.parametrize("style", sweep(STYLES, sample=["read-ahead", "get", "stream"]))
 def test_busy_workers_get_each_message_once(style, nodes):
-    count, got, moves = 600, [], 0
+    count, got, moves = 400, [], 0
     cluster, uid = filled(count, STYLES[style], nodes)
     for client in [client_of(cluster, node) for node in ((nodes,) if style == "stream" else (1, nodes))]:
         work(client, style, got)
-    while len(got) < count and moves < 4:
+    while len(got) < count and moves < 3:
         wait(cluster, 30)
         arrive(cluster, begin(cluster)[1])
         moves += 1

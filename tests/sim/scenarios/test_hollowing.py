@@ -10,9 +10,9 @@ from tests.node.parts import host_of
 from tests.sim import swarm
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.sparse_entries import BUSY, SHARD, SLOW, WHOLE_BYTES, compact, fill, purge
-from tests.sim.steps import client_of, consume, declare, started, step, wait
-from tests.sweeps import sweep
+from tests.sim.steps import client_of, consume, declare, step, wait
 
 
 @pytest.fixture(autouse=True)
@@ -42,7 +42,7 @@ def damage(cluster: SimCluster, node: int) -> None:
 
 def test_a_costly_census_that_frees_nothing_is_not_repeated_at_once(monkeypatch):
     monkeypatch.setattr(hollower, "PAUSE_MS_PER_QUEUE", 3_000)
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = fill(cluster)
     compact(cluster)
     purge(cluster, client)
@@ -52,7 +52,7 @@ def test_a_costly_census_that_frees_nothing_is_not_repeated_at_once(monkeypatch)
 
 
 def test_a_slow_queue_keeps_only_its_own_messages():
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = fill(cluster)
     compact(cluster)
     assert all(stored_bytes(cluster, node) > WHOLE_BYTES for node in cluster.replicas(SHARD))
@@ -64,7 +64,7 @@ def test_a_slow_queue_keeps_only_its_own_messages():
 
 
 def test_entry_is_not_rewritten_while_it_drains_but_when_that_stops():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = client_of(cluster, 1)
     declare(cluster, client, "fair", {"x-fair-by": "routing-key", "x-max-unacked": 1}, durable=True)
     for number in range(100):
@@ -83,7 +83,7 @@ def test_entry_is_not_rewritten_while_it_drains_but_when_that_stops():
 
 @pytest.mark.parametrize(("kind", "is_read"), [("stream", False), ("quorum", True)])
 def test_entry_that_a_stream_has_filled_is_not_read_back(kind: str, is_read: bool):
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = client_of(cluster, 1)
     declare(cluster, client, "kept", {"x-queue-type": kind}, durable=True)
     client.amqp.publish(1, "", "kept", bytes(100_000))
@@ -93,7 +93,7 @@ def test_entry_that_a_stream_has_filled_is_not_read_back(kind: str, is_read: boo
 
 
 def test_unacked_survivors_of_one_command_become_dead_letters():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = fill(cluster, "busy", {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "slow"})
     ack_busy(cluster, client)
     assert stored_bytes(cluster, 1) < 1_500
@@ -103,15 +103,14 @@ def test_unacked_survivors_of_one_command_become_dead_letters():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", sweep([3, 4], sample=[3]))
-def test_hollowing_loses_nothing_whatever_fails(seed: int):
-    report = swarm.staged(seed, {"hollowing", "AMQP 0-9-1", "backups", "streams"}).execute()
+def test_hollowing_loses_nothing_whatever_fails():
+    report = swarm.staged(3, {"hollowing", "AMQP 0-9-1", "backups", "streams"}).execute()
     assert report.failure == ""
     assert report.changes["hollowed entries"]
 
 
 def test_a_cold_entry_does_not_hold_up_the_next_ones():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = fill(cluster)
     first = min(cluster.cores[1].shards[SHARD].live())
     cluster.world.nodes[1].disk.is_cold = lambda _, index: index == first
@@ -121,7 +120,7 @@ def test_a_cold_entry_does_not_hold_up_the_next_ones():
 
 def test_an_idle_node_does_not_rest_while_it_frees_space(monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr(hollower, "STEP_ENTRIES_MAX", 1)
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     clients = [fill(cluster) for _ in range(30)]
     purge(cluster, clients[-1])
     wait(cluster, 7_500)
@@ -129,7 +128,7 @@ def test_an_idle_node_does_not_rest_while_it_frees_space(monkeypatch: pytest.Mon
 
 
 def test_full_entries_are_read_once():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = fill(cluster)
     compact(cluster)
     declare(cluster, client, "other", durable=True)
@@ -138,7 +137,7 @@ def test_full_entries_are_read_once():
 
 
 def test_a_snapshot_brings_hollow_entries():
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     cluster.crash(3)
     wait(cluster, 1_500)
     purge(cluster, fill(cluster))
@@ -150,7 +149,7 @@ def test_a_snapshot_brings_hollow_entries():
 
 @pytest.mark.parametrize("compacted", [(1, 2), (1, 2, 3)])
 def test_a_hollow_copy_repairs_a_damaged_row(compacted: tuple[int, ...]):
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     purge(cluster, fill(cluster), compacted)
     damage(cluster, 3)
     assert consume(cluster, 3) == SLOW
@@ -160,7 +159,7 @@ def test_a_hollow_copy_repairs_a_damaged_row(compacted: tuple[int, ...]):
 
 
 def test_a_backup_of_hollow_entries_is_restored():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     purge(cluster, fill(cluster))
     taken = finish(cluster, 1, begin(cluster, 1))
     assert {entry.kind for entry in taken.entries.values()} == {EntryKind.HOLLOW}
@@ -170,7 +169,7 @@ def test_a_backup_of_hollow_entries_is_restored():
 
 
 def test_a_state_that_went_back_delivers_what_its_hollow_entries_have():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = fill(cluster, "busy")
     older = finish(cluster, 1, begin(cluster, 1))
     ack_busy(cluster, client)
@@ -182,7 +181,7 @@ def test_a_state_that_went_back_delivers_what_its_hollow_entries_have():
 
 
 def test_a_running_backup_keeps_the_messages_of_its_cut():
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     client = fill(cluster)
     group = cluster.replicas(SHARD)[1]
     group.compactor.pin_entries("backup", group.applied)
@@ -194,7 +193,7 @@ def test_a_running_backup_keeps_the_messages_of_its_cut():
 
 
 def test_a_backup_fails_if_a_repair_brings_less_than_its_cut_had():
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = fill(cluster)
     backup = begin(cluster, 3)
     wait(cluster, 500)

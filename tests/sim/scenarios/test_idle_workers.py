@@ -16,6 +16,7 @@ from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient, SimMqttClient
+from tests.sweeps import sweep
 
 WAIT_MS_MAX = 100
 STEP_MS = 10
@@ -229,12 +230,11 @@ class LinkCredit(SessionWindow):
         self.peer.flush()
 
 
-def seeds(*quick: int) -> list[object]:
-    return [*quick, *[pytest.param(seed, marks=pytest.mark.long) for seed in range(10, 13)]]
+SEEDS = pytest.mark.parametrize("seed", sweep([1, 10], sample=[1]))
 
 
-@pytest.mark.parametrize("seed", seeds(1))
-@pytest.mark.parametrize("kind", ARGUMENTS)
+@SEEDS
+@pytest.mark.parametrize("kind", sweep(ARGUMENTS, sample=["plain", "fair", "limited"]))
 def test_two_queues_of_any_kind(kind: str, seed: int) -> None:
     shop = Shop(3, 2, seed)
     shop.declare(ARGUMENTS[kind])
@@ -243,7 +243,7 @@ def test_two_queues_of_any_kind(kind: str, seed: int) -> None:
     shop.work(3_000)
 
 
-@pytest.mark.parametrize("seed", seeds(1))
+@SEEDS
 def test_twenty_queues_while_workers_come_and_go_and_change_their_prefetch(seed: int) -> None:
     """Of five nodes, two have no replica of a shard."""
     shop = Shop(5, 20, seed)
@@ -263,7 +263,7 @@ def test_twenty_queues_while_workers_come_and_go_and_change_their_prefetch(seed:
     shop.work(4_000, change)
 
 
-@pytest.mark.parametrize("seed", seeds(1))
+@SEEDS
 def test_shared_subscriptions_under_one_receive_maximum(seed: int) -> None:
     shop = Shop(3, 3, seed)
     for prefetch in (1, 1, 1, 2, 3):
@@ -273,7 +273,7 @@ def test_shared_subscriptions_under_one_receive_maximum(seed: int) -> None:
     shop.work(3_000, exchange="amq.topic")
 
 
-@pytest.mark.parametrize("seed", seeds(1))
+@SEEDS
 @pytest.mark.parametrize(("kind", "queues"), [(SessionWindow, 3), (LinkCredit, 1)])
 def test_receivers_of_amqp_1_0(kind: type[Worker], queues: int, seed: int) -> None:
     shop = Shop(3, queues, seed)
@@ -298,6 +298,7 @@ def test_job_does_not_visit_thirty_busy_workers_in_turn() -> None:
     assert not shop.waiting
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("kind", [GlobalPrefetch, ReceiveMaximum])
 @pytest.mark.parametrize(("workers", "job_ms"), [(3, 200), (1, 2_500)])
 def test_backlog_of_one_queue_does_not_starve_another(kind: type[Worker], workers: int, job_ms: int) -> None:

@@ -8,7 +8,8 @@ import pytest
 from node.protocols.amqp091.connection import connection
 from node.protocols.amqp091.session import channel
 from tests.amqp_client import Confirmed, Received
-from tests.sim.steps import client_of, declare, started, step, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, step, wait
 
 BODIES = [random.Random(size).randbytes(size) for size in (300_000, 131_064 * 3, 40, 1 << 20)]
 READ_BYTES = 150_000
@@ -17,7 +18,7 @@ DIGESTS = [zlib.crc32(body) for body in BODIES]
 
 def _deliveries() -> list[list[int]]:
     """The checksums of the bodies: pytest would take minutes to show how two large ones differ."""
-    cluster = started()
+    cluster = formed()
     publisher = client_of(cluster, 1)
     declare(cluster, publisher, "q", durable=True)
     for body in BODIES:
@@ -37,7 +38,7 @@ def _deliveries() -> list[list[int]]:
         deliveries.append([zlib.crc32(each.body) for each in consumer.events if type(each) is Received])
         if node == 1:
             cluster.crash(node)
-            wait(cluster, 15_000)
+            wait(cluster, 6_000)
     return deliveries
 
 

@@ -17,9 +17,10 @@ from tests.sim.scenarios.moving import arrive, begin, send, take_all_after_move
 from tests.sim.scenarios.spread_shards import names, placed, queue_at
 from tests.sim.steps import client_of, declare, publish, record_of, started, step, until, wait
 from tests.sim.streams.actors import offset_of
+from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("is_source_lost", [False, True])
+@pytest.mark.parametrize("is_source_lost", sweep([False, True], sample=[False]))
 def test_emptied_target_confirms_nothing_that_the_queue_loses(
     is_source_lost: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -14,8 +14,10 @@ from tests.sim.cluster import SimCluster
 from tests.sim.faults.rebuilds import rebuild
 from tests.sim.faults.scripted import restart, restart_all, set_delay
 from tests.sim.recovery import depths, plan_at, recover, shown_at
-from tests.sim.steps import client_of, consume, declare, publish, record_of, started, step, until, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, consume, declare, publish, record_of, step, until, wait
 from tests.sim.world import SimNode
+from tests.sweeps import sweep
 
 
 def publish_bodies(cluster: SimCluster, *bodies: bytes) -> None:
@@ -43,14 +45,13 @@ def alarm_at(cluster: SimCluster, node: int) -> str | None:
 
 
 def with_queue(nodes: int = 3) -> SimCluster:
-    cluster = started(nodes, shards=2)
+    cluster = formed(nodes, shards=2)
     cluster.world.on_damage = lambda sim: pytest.fail(f"n{sim.id} gives up a replica")
-    until(cluster, cluster.is_placed)
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     return cluster
 
 
-@pytest.mark.parametrize("has_lagging_node", [False, True])
+@pytest.mark.parametrize("has_lagging_node", sweep([False, True], sample=[True]))
 def test_shard_goes_on_without_only_the_messages_of_that_entry(*, has_lagging_node: bool) -> None:
     cluster = with_queue()
     publish_bodies(cluster, b"first")

@@ -8,9 +8,11 @@ from node.control.alarms import blocking_shortages
 from tests.node.parts import groups_of, host_of, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import GIB, set_free
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import connected
-from tests.sim.steps import placed, step
+from tests.sim.steps import step
 from tests.sim.world import SimNode
+from tests.sweeps import sweep
 
 
 @pytest.fixture(autouse=True)
@@ -26,7 +28,7 @@ def run(cluster: SimCluster, time_ms: int) -> None:
 
 def four_nodes(free_bytes: int = 100 * GIB) -> SimCluster:
     """Each shard has 1 GiB."""
-    cluster = placed(4, 4)
+    cluster = formed(4, 4)
     for node in cluster.cores:
         set_free(cluster, node, free_bytes)
     run(cluster, 7_000)
@@ -51,7 +53,7 @@ def shards_of(cluster: SimCluster, node: int) -> int:
     return len(groups_of(cluster.cores[node])) - 1
 
 
-@pytest.mark.parametrize("is_full", [False, True])
+@pytest.mark.parametrize("is_full", sweep([False, True], sample=[True]))
 def test_replicas_leave_and_publishers_go_on_at_every_node(*, is_full: bool) -> None:
     cluster = four_nodes()
     low = replica_at(cluster.cores[1], 0).leader
@@ -96,7 +98,7 @@ def test_nothing_moves_if_no_other_node_has_room(free_of_others: int) -> None:
 
 def test_publishers_wait_while_a_shard_has_no_majority_without_the_low_node() -> None:
     """The copy has not ended, and another voter is down."""
-    cluster = placed(4, 1)
+    cluster = formed(4, 1)
     (spare,) = cluster.gateways(1)
     other, down, low = cluster.roster.placements[1].voters
 

@@ -52,7 +52,7 @@ def test_profile_is_registered_although_the_stored_roster_has_it_already():
     assert cluster.roster.members[1].profile == Profile("n1")
 
 
-@pytest.mark.parametrize("seed", range(1, 7))
+@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1, 2]))
 def test_contrary_requests_do_not_undo_each_other_again_and_again(seed):
     cluster = SimCluster(seed, shards=1)
     wait(cluster, 1_500)

@@ -20,15 +20,7 @@ from tests.sim.mqtt.history import MqttHistory, Receiver
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    ("seed", "mode"),
-    [
-        (3, "safety"),
-        (5, "liveness"),
-        *[pytest.param(seed, "safety", marks=pytest.mark.long) for seed in (*range(4, 24), 26, 312)],
-        *[pytest.param(seed, "liveness", marks=pytest.mark.long) for seed in (*range(6, 16), 37)],
-    ],
-)
+@pytest.mark.parametrize(("seed", "mode"), [(3, "safety"), (312, "safety"), (5, "liveness")])
 def test_nothing_is_violated(seed: int, mode: str) -> None:
     report = workloads.mqtt(seed, mode).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"

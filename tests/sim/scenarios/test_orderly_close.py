@@ -11,6 +11,7 @@ from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
 from tests.node.parts import known_leader, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import SLOW_MS, slow_down
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.gateway import until
 from tests.sim.scenarios.members import drain
 from tests.sim.scenarios.moving import begin
@@ -49,8 +50,7 @@ class Scene:
     """Four nodes and the queue q. The consumer's node has no replica of it; `spare` is connected to its leader."""
 
     def __init__(self) -> None:
-        self.cluster = cluster = SimCluster(1, nodes=4, shards=4)
-        until(cluster, cluster.is_placed)
+        self.cluster = cluster = formed(4, 4)
         declare(cluster, client_of(cluster, 1), "q", durable=True)
         self.gid = record_of(cluster).group
         (self.node,) = cluster.gateways(self.gid)
@@ -71,7 +71,7 @@ class Scene:
         self.spare.flush()
 
 
-@pytest.mark.parametrize("close", [by_operator, by_shutdown, by_drain])
+@pytest.mark.parametrize("close", sweep([by_operator, by_shutdown, by_drain], sample=[by_shutdown, by_drain]))
 def test_consumer_goes_on_in_order(close: Callable[[SimCluster, SimClient], None]) -> None:
     scene = Scene()
     scene.fill()

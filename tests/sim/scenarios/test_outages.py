@@ -10,10 +10,12 @@ from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut, lose, restart
 from tests.sim.recovery import recover
-from tests.sim.steps import client_of, declare, publish, record_of, started, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, publish, record_of, wait
+from tests.sweeps import sweep
 
-EXPIRES_MS = 20_000
-OUTAGE_MS = 2 * EXPIRES_MS
+EXPIRES_MS = 12_000
+OUTAGE_MS = 3 * EXPIRES_MS // 2
 
 
 def with_unused_queue(cluster: SimCluster) -> SimCluster:
@@ -78,53 +80,48 @@ def lose_majority(cluster: SimCluster) -> None:
     recover(cluster, 1, "n2", "n3")
 
 
-@pytest.mark.each_choice
 @pytest.mark.parametrize(
     ("nodes", "outage"),
     [
         (1, stop_all),
         (1, suspend_all),
-        (3, stop_all),
+        pytest.param(3, stop_all, marks=pytest.mark.long),
         (3, stop_majority),
-        (3, suspend_all),
+        pytest.param(3, suspend_all, marks=pytest.mark.long),
         (3, suspend_all_and_lose_the_leader),
         (3, partition),
         (3, lose_majority),
     ],
 )
 def test_outage_is_no_disuse(nodes: int, outage: Callable[[SimCluster], None]) -> None:
-    cluster = with_unused_queue(started(nodes))
+    cluster = with_unused_queue(formed(nodes))
     outage(cluster)
     check_expires_later(cluster)
 
 
 def test_time_without_the_only_replica_is_no_disuse() -> None:
-    cluster = SimCluster(1, 3, 3, replicas=1)
-    wait(cluster, 5_000)
+    cluster = formed(replicas=1)
     with_unused_queue(cluster)
     stop(cluster, list(cluster.replicas(record_of(cluster).group)))
     check_expires_later(cluster)
 
 
 def test_time_before_a_restore_is_no_disuse() -> None:
-    cluster = with_unused_queue(started())
+    cluster = with_unused_queue(formed())
     taken = finish(cluster, 1, begin(cluster, 1))
     check_expires_later(RestoredCluster(taken, now_ms=taken.header.time_ms + OUTAGE_MS))
 
 
-@pytest.mark.each_choice
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", sweep([1, 3], sample=[1]))
 def test_stop_for_the_upgrade_is_no_disuse(nodes: int) -> None:
-    cluster = SimCluster(1, nodes, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
-    wait(cluster, 3_000)
+    cluster = formed(nodes, is_upgraded=True, old_version=Behaviour.RELEASE_1_2)
     stop_all(with_unused_queue(cluster))
     check_expires_later(cluster)
 
 
-@pytest.mark.each_choice
-@pytest.mark.parametrize("nodes", [1, 3])
+@pytest.mark.parametrize("nodes", sweep([1, 3], sample=[1]))
 def test_unused_queue_expires_although_no_process_lives_so_long(nodes: int) -> None:
-    cluster = with_unused_queue(started(nodes))
+    cluster = with_unused_queue(formed(nodes))
     for _ in range(8):
         stop(cluster, cluster.running(), 3_000)
         wait(cluster, EXPIRES_MS // 4)
@@ -132,7 +129,7 @@ def test_unused_queue_expires_although_no_process_lives_so_long(nodes: int) -> N
 
 
 def test_rolling_restarts_delay_no_expiry() -> None:
-    cluster = with_unused_queue(started())
+    cluster = with_unused_queue(formed())
     for node in (1, 2, 3, 1, 2):
         restart(cluster, node)
         wait(cluster, EXPIRES_MS // 4)

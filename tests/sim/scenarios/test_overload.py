@@ -13,8 +13,8 @@ from node.session.interfaces import Write
 from tests.amqp_client import Confirmed
 from tests.node.parts import health_of, host_of
 from tests.sim.faults.slowness import Slowness
-from tests.sim.scenarios.starving import starve, watch, with_queue
-from tests.sim.steps import close_reason, flags, publish, step
+from tests.sim.scenarios.starving import starve, unwatched, watch, with_queue
+from tests.sim.steps import close_reason, flags, publish, step, wait
 
 
 @pytest.mark.parametrize(
@@ -27,8 +27,8 @@ from tests.sim.steps import close_reason, flags, publish, step
     ],
 )
 def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> None:
-    watched = watch(3)
-    cluster, (clients, leader) = watched.cluster, with_queue(watched)
+    cluster = watch(3).cluster
+    clients, leader = with_queue(cluster)
     for client in clients.values():
         client.amqp.consume(1, "q")
         step(cluster, client)
@@ -43,7 +43,7 @@ def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> N
             client.flush()
         cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
     slowness.stop()
-    watched.run(6_000)
+    wait(cluster, 6_000)
     assert [close_reason(client) for client in clients.values()] == [[]] * len(clients)
     confirms = [e for client in clients.values() for e in client.events if isinstance(e, Confirmed) and e.ok]
     delivered = [flag for client in clients.values() for flag in flags(client)]
@@ -53,8 +53,8 @@ def test_equally_slow_nodes_close_nobody(pause_ms: int, has_lost_one: bool) -> N
 
 def test_nodes_on_equally_slow_disks_close_nobody_when_others_join() -> None:
     """While the metadata changes, its lease waits for several writes in a row."""
-    watched = watch(3)
-    cluster, (clients, _) = watched.cluster, with_queue(watched)
+    cluster = unwatched(3)
+    clients, _ = with_queue(cluster)
     for name in ("n4", "n5", "n6"):
         cluster.join(name)
     for number in range(15):
@@ -83,49 +83,50 @@ def test_quick_moments_of_slow_peers_do_not_add_up_to_a_stall(quick_s: int, is_s
 
 
 def test_node_that_is_cut_off_from_slow_nodes_still_sends_its_clients_away() -> None:
-    watched = watch(3)
-    world, (clients, _) = watched.cluster.world, with_queue(watched)
+    cluster = unwatched(3)
+    world, (clients, _) = cluster.world, with_queue(cluster)
     Slowness(world, random.Random(1), clients, 900)
-    watched.run(3_000)
+    wait(cluster, 3_000)
     world.isolate(3)
-    watched.run(3 * SESSION_GRACE_MS)
+    wait(cluster, 3 * SESSION_GRACE_MS)
     assert [client.is_open for client in clients.values()] == [True, True, False]
 
 
 def test_only_a_slow_majority_gains_time_and_only_while_it_is_slow() -> None:
-    watched = watch(3)
-    overloads = [health_of(core).overload for core in watched.cluster.cores.values()]
-    one = starve(watched, [1], stop_ms=700)
-    watched.run(3_000)
+    cluster = unwatched(3)
+    overloads = [health_of(core).overload for core in cluster.cores.values()]
+    one = starve(cluster, [1], stop_ms=700)
+    wait(cluster, 3_000)
     assert not any(each.extra_grace_ms or each.is_busy for each in overloads)
-    two = starve(watched, [2], stop_ms=700)
-    watched.run(3_000)
+    two = starve(cluster, [2], stop_ms=700)
+    wait(cluster, 3_000)
     assert all(0 < each.extra_grace_ms <= EXTRA_GRACE_PERIODS_MAX * SESSION_GRACE_MS for each in overloads)
     one.clear()
     two.clear()
-    watched.run(12_000)
+    wait(cluster, 12_000)
     assert not any(each.extra_grace_ms or each.is_busy for each in overloads)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("way", ["pauses", "applies late"])
 @pytest.mark.parametrize(("peers_percent", "is_stalled"), [(10, False), (90, True)])
 def test_starved_node_yields_only_to_nodes_that_get_more(
     way: str, peers_percent: int, is_stalled: bool
 ) -> None:
     """The peers are punctual either way."""
-    watched = watch(3)
-    world, begun_ms = watched.cluster.world, watched.cluster.world.now_ms
-    stalls = {node: health_of(core).stalls for node, core in watched.cluster.cores.items()}
+    cluster = unwatched(3)
+    world, begun_ms = cluster.world, cluster.world.now_ms
+    stalls = {node: health_of(core).stalls for node, core in cluster.cores.items()}
     for node, percent in {1: 10, 2: peers_percent, 3: peers_percent}.items():
         stalls[node]._processor_ms = lambda used=percent: tuple(
             (world.now_ms - begun_ms) * each // 100 for each in (used, 100 - used)
         )
-    watched.run(2_000)
+    wait(cluster, 2_000)
     if way == "pauses":
-        starve(watched, [1], stop_ms=1_500)
+        starve(cluster, [1], stop_ms=1_500)
     else:
-        world.on_step.append(lambda: setattr(host_of(watched.cluster.cores[1]).budget, "is_behind", True))
-    watched.run(8_000)
+        world.on_step.append(lambda: setattr(host_of(cluster.cores[1]).budget, "is_behind", True))
+    wait(cluster, 8_000)
     assert (Health.STALLED in stalls[1].health) is is_stalled
 
 
@@ -133,8 +134,8 @@ def test_starved_node_yields_only_to_nodes_that_get_more(
 def test_delivery_that_a_long_pause_has_overtaken_waits_for_the_lease(
     paused: list[int], is_kept: bool
 ) -> None:
-    watched = watch(3)
-    cluster, (clients, _) = watched.cluster, with_queue(watched)
+    cluster = unwatched(3)
+    clients, _ = with_queue(cluster)
     world, consumer, unsent = cluster.world, clients[3], []
     consumer.amqp.consume(1, "q")
     step(cluster, consumer)
@@ -148,9 +149,9 @@ def test_delivery_that_a_long_pause_has_overtaken_waits_for_the_lease(
     publish(cluster, clients[1], "q")
     world.on_flush.pop()
     assert [type(each) for each in unsent] == [Write]
-    starve(watched, paused, stop_ms=7_000).clear()
+    starve(cluster, paused, stop_ms=7_000).clear()
     world.run(until_ms=world.now_ms + 6_999)
     assert cluster.cores[3].revoke_stale(unsent, world.now_ms) == []
-    watched.run(3_000)
+    wait(cluster, 3_000)
     assert flags(consumer) == ([False] if is_kept else [])
     assert [code for code, _ in close_reason(consumer)] == ([] if is_kept else [320])

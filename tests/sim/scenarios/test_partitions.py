@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 
+from cluster.membership import leader_balancer
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health, HealthReport
 from node.session.frontend import CUT_OFF_TEXT
@@ -22,6 +23,7 @@ from tests.sim.steps import (
     publish,
     started,
     step,
+    until,
     wait,
 )
 from tests.sweeps import sweep
@@ -88,7 +90,8 @@ def test_pause_of_all_nodes_costs_no_connection():
 
 
 @pytest.mark.parametrize("way", sweep(["both", "one", "refused"], sample=["one", "refused"]))
-def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
+def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way, monkeypatch):
+    monkeypatch.setattr(leader_balancer, "TRANSFER_BACKOFF_MS", 2_000)
     cluster = started()
     clients = [client_of(cluster, node) for node in cluster.cores]
     for number, client in enumerate(clients):
@@ -106,7 +109,7 @@ def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
         cluster.cores[2].peer_down(1, refused=True)
     wait(cluster, 6_000)
     assert [publish(cluster, client, f"q{n}") for client in clients for n in range(3)] == [[True]] * 9
-    wait(cluster, 35_000)
+    wait(cluster, 3_000)
     assert leaders(cluster) == {3}, "no group is handed back"
     assert [alarms(cluster, node) for node in cluster.cores] == [["partition"]] * 3
     assert "n1 and n2" in status_of(cluster, 3, {}).alarms()[0].text
@@ -114,8 +117,7 @@ def test_single_broken_link_is_an_alarm_everywhere_and_stalls_no_queue(way):
     assert status_of(cluster, 3, {}).status().failures_tolerated == 0
 
     cluster.world.heal()
-    wait(cluster, 10_000)
-    assert leaders(cluster) == {1, 2, 3}
+    until(cluster, lambda: leaders(cluster) == {1, 2, 3}, 10_000)
     assert [alarms(cluster, node) for node in cluster.cores] == [[]] * 3
 
 
@@ -127,7 +129,7 @@ def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_oth
         client.amqp.consume(1, "q")
         step(cluster, client, 50)
     cut(cluster, (1, 2))
-    wait(cluster, 12_000)
+    wait(cluster, 8_000)
     host_of(cluster.cores[3]).balancer.transfer_leadership()
     wait(cluster, 6_000)
     assert leaders(cluster) == {3}
@@ -145,13 +147,13 @@ def test_node_that_dies_in_silence_is_no_partition():
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
     cluster = started(nodes=7, shards=1)
-    wait(cluster, 8_000)  # until the added shards are placed
+    until(cluster, lambda: cluster.roster.added_shards and cluster.is_placed())
     metadata, *shards = (handle.configuration.voters for handle in handles_of(cluster.cores[1]).values())
     # Node 1 keeps a majority of the metadata's voters.
     shard = next(each for each in shards if 1 not in each and len(set(metadata) - set(each)) >= 3)
     client = client_of(cluster, 1)
     cut(cluster, *[(1, voter) for voter in shard])
-    wait(cluster, 12_000)
+    until(cluster, lambda: close_reason(client), 12_000)
     assert [code for code, _ in close_reason(client)] == [320]
     cut_off = [n for n, core in cluster.cores.items() if health_of(core).availability.readiness.is_cut_off]
     assert cut_off == [1]

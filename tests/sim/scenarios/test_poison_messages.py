@@ -12,6 +12,7 @@ from tests.amqp_client import Received
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimCluster
 from tests.sim.features.base import properties_of
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.dormant_arguments import restart
 from tests.sim.scenarios.moving import arrive, begin
 from tests.sim.steps import client_of, consume, declare, step, take_all
@@ -22,7 +23,7 @@ GOOD = [b"1", b"2"]
 
 
 def filled(arguments: dict, cluster: SimCluster | None = None) -> SimCluster:
-    cluster = cluster or Fleet(1, shards=2).cluster
+    cluster = cluster or formed(1, 2)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", arguments, durable=True)
     for body in (b"bad", *GOOD):
@@ -58,6 +59,7 @@ def work(cluster: SimCluster, way: str, rounds: int, prefetch: int = 1) -> list[
     return done
 
 
+@pytest.mark.rotates("way", 2)
 @pytest.mark.parametrize("way", ["nack", "reject", "recover", "close", "crash"])
 def test_others_pass_after_twenty_failures_and_the_message_stays(way: str) -> None:
     cluster = filled(QUORUM)
@@ -66,6 +68,7 @@ def test_others_pass_after_twenty_failures_and_the_message_stays(way: str) -> No
     assert take_all(cluster, client_of(cluster, 1), "q") == [b"bad"]
 
 
+@pytest.mark.rotates("more", 2)
 @pytest.mark.parametrize(
     "more",
     [
@@ -82,6 +85,7 @@ def test_other_arguments_keep_nothing_behind_it(more: dict) -> None:
     assert work(filled(QUORUM | more), "nack", POISON_FAILURES_MIN + 2) == GOOD
 
 
+@pytest.mark.rotates("more", 1)
 @pytest.mark.parametrize("more", [{}, RETRY, {"x-quorum-priorities": True}], ids=str)
 def test_messages_pass_that_have_failed_with_it_in_each_crash(more: dict) -> None:
     assert work(filled(QUORUM | more), "crash", POISON_FAILURES_MIN + 1, prefetch=10) == GOOD

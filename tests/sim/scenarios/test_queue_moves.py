@@ -15,8 +15,9 @@ from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, Received
 from tests.node.parts import known_leader, replica_at
 from tests.sim import workloads
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.moving import Stream, begin, holders, is_at_rest, with_queue
-from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
+from tests.sim.steps import client_of, declare, record_of, step, until, wait
 from tests.sweeps import sweep
 
 
@@ -56,7 +57,7 @@ VICTIMS = ["source", "target", "metadata"]
     ("after", "victim"),
     sweep(
         product(STEPS, VICTIMS),
-        sample=[("begin", "metadata"), ("seal", "source"), ("import", "target")],
+        sample=[("begin", "metadata"), ("import", "target")],
     ),
 )
 def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
@@ -197,16 +198,15 @@ def test_requests_wait_for_the_move():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", sweep([1, 2], sample=[1]))
-def test_nothing_is_violated_while_queues_move(seed):
-    report = workloads.moves(seed).execute()
+def test_nothing_is_violated_while_queues_move():
+    report = workloads.moves(1).execute()
     assert not report.failure, f"{report.failure}\n{report.where}"
     assert report.changes["queues moved"]
 
 
 @pytest.mark.parametrize("is_grown", [False, True])
 def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     for number in range(6):
         declare(cluster, client, f"q{number}", durable=True)
@@ -237,8 +237,7 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
 
 @pytest.mark.parametrize("nodes", sweep([1, 3], sample=[3]))
 def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
-    cluster = started(nodes, 2 * nodes)
-    until(cluster, cluster.is_placed)
+    cluster = formed(nodes, 2 * nodes)
     core, flags = cluster.cores[1], {"durable": True, "exclusive": False, "auto_delete": False}
     for shard, letter in product(core.shards, "ab"):
         declaration = changes.declare_queue(

@@ -13,7 +13,7 @@ from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.multiraft.quiescence import Quiescence
 from cluster.replication.envelope import Beat, Envelope, Health
 from cluster.replication.group import Group
-from cluster.timeouts import ELECTION_TIMEOUT_MS, FAILOVER_MS_MAX
+from cluster.timeouts import FAILOVER_MS_MAX
 from node.broker.queues.machine import QueueMachine
 from node.control.reconciler import Reconciler
 from node.core import NodeCore
@@ -21,7 +21,7 @@ from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
 from tests.node.parts import groups_of, health_of, host_of, membership_of, replica_at, requests_of, roster_at
 from tests.sim.cluster import SimCluster
-from tests.sim.limits import Limits
+from tests.sim.scenarios.clusters import formed
 from tests.sim.steps import client_of, declare, leaders, publish, step, wait
 from tests.sim.world import LinkRules, SimNode
 from tests.sweeps import sweep
@@ -30,9 +30,8 @@ SHARDS = 6
 
 
 def idle_cluster(nodes: int = 3, seed: int = 1) -> SimCluster:
-    limits = Limits(election_ticks=ELECTION_TIMEOUT_MS // TICK_MS, heartbeat_ticks=4)
-    cluster = SimCluster(seed, nodes, SHARDS, limits)
-    wait(cluster, 10_000)
+    cluster = formed(nodes, SHARDS, seed=seed)
+    wait(cluster, PEER_STABLE_MS)
     until(cluster, lambda: not awake(cluster), 30_000)
     return cluster
 
@@ -210,8 +209,7 @@ def test_a_busy_shard_wakes_no_other_group() -> None:
     assert set(sent) == {Envelope, record.group}
 
 
-@pytest.mark.each_choice
-@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize("seed", sweep([1, 2], sample=[1]))
 @pytest.mark.parametrize(
     "fault",
     [

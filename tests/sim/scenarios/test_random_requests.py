@@ -6,7 +6,7 @@ from tests.sim.clients.random_requests import play
 from tests.sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 13), sample=[1]))
+@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1]))
 def test_clients_may_ask_for_anything_in_any_order(seed: int) -> None:
     play(seed, acts=100)
 

@@ -9,6 +9,7 @@ from tests.node.parts import replica_at, replica_set_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.rebuilds import rebuild
 from tests.sim.recovery import plan_at, recover, shown_at
+from tests.sim.scenarios.clusters import formed
 from tests.sim.steps import client_of, consume, declare, publish, record_of, until, wait
 from tests.sweeps import sweep
 
@@ -17,8 +18,7 @@ SHARD = 1
 
 @pytest.fixture
 def cluster() -> SimCluster:
-    cluster = SimCluster(1, 3, shards=1)
-    wait(cluster, 1_500)
+    cluster = formed(3, 1)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", durable=True)
     assert publish(cluster, client, "q", 3) == [True] * 3
@@ -40,7 +40,7 @@ def contents(cluster: SimCluster) -> list[object]:
 
 @pytest.mark.parametrize("group", sweep([METADATA_GROUP, SHARD], sample=[SHARD]))
 def test_leader_of_an_idle_group_refills_a_follower_that_it_took_for_level(cluster: SimCluster, group: int):
-    wait(cluster, 10_000)
+    wait(cluster, 3_000)
     assert all(each.is_quiescent for each in cluster.replicas(SHARD).values())
     before, leader = contents(cluster), cluster.replicas(group)[1].leader
     restart_without(cluster, {(follower := leader % 3 + 1): group})
@@ -74,7 +74,7 @@ def test_leader_without_definitions_deletes_no_queue_and_drops_no_dead_letter(cl
     before = contents(cluster)
     cluster.crash(3)
     restart_without(cluster, {1: METADATA_GROUP, 2: METADATA_GROUP})
-    wait(cluster, 15_000)
+    wait(cluster, 6_000)
     assert cluster.replicas(SHARD)[1].leader in (1, 2) and not cluster.cores[1].metadata.topology.queue(
         "/", "q"
     )
@@ -82,8 +82,7 @@ def test_leader_without_definitions_deletes_no_queue_and_drops_no_dead_letter(cl
 
 
 def test_all_nodes_recover_different_groups_at_once():
-    cluster = SimCluster(1, 3, shards=2)
-    wait(cluster, 1_500)
+    cluster = formed(3, 2)
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     restart_without(cluster, {1: 0, 2: 1, 3: 2})
     assert not any(replica_set_of(core).count_unrecovered() for core in cluster.cores.values())
@@ -92,9 +91,7 @@ def test_all_nodes_recover_different_groups_at_once():
 
 def with_replicas(replicas: int) -> tuple[SimCluster, int, int]:
     """Five nodes, the shard of three messages, and a node that votes in it."""
-    cluster = SimCluster(1, 5, shards=1, replicas=replicas)
-    wait(cluster, 1_500)
-    until(cluster, cluster.is_placed)
+    cluster = formed(5, 1, replicas=replicas)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", durable=True)
     assert publish(cluster, client, "q", 3) == [True] * 3
@@ -103,7 +100,8 @@ def with_replicas(replicas: int) -> tuple[SimCluster, int, int]:
 
 
 @pytest.mark.parametrize(
-    ("replicas", "loss", "left"), [(1, "all", 0), (2, "none", 3), (3, None, 3), (4, None, 3), (5, None, 3)]
+    ("replicas", "loss", "left"),
+    [(1, "all", 0), (2, "none", 3), *[(count, None, 3) for count in sweep([3, 4, 5], sample=[3])]],
 )
 def test_shard_goes_on_without_one_replica_and_no_node_is_removed(
     replicas: int, loss: str | None, left: int

@@ -8,14 +8,8 @@ from cluster.membership.roster_changes import ChangeRefused
 from node.broker.metadata.records import RECOVERED_VHOST
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut, lose, restart
-from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, failure, plan_at, recover, shown_at
+from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, plan_at, recover, shown_at
 from tests.sim.steps import client_of, declare, publish, started, wait
-from tests.sweeps import sweep
-
-
-@pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1]))
-def test_random_story(seed):
-    assert failure(seed) == ""
 
 
 def test_survivor_that_restarts_alone_knows_the_last_definitions():

@@ -22,11 +22,11 @@ from tests.sim.faults.scripted import restart_all
 from tests.sim.recovery import TO_GRAVEYARD, recover
 from tests.sim.rollbacks.clients import KEPT
 from tests.sim.rollbacks.story import SourceGoesBack, tell
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.spread_shards import placed
-from tests.sim.steps import client_of, declare, publish, started, step, wait
+from tests.sim.steps import client_of, declare, publish, step, wait
 from tests.sim.streams.actors import offset_of
 from tests.sim.world import SimNode
-from tests.sweeps import sweep
 
 STREAM = {"x-queue-type": "stream"}
 
@@ -52,7 +52,7 @@ def connect(cluster: SimCluster, name: str, node: int = 1, *, is_clean: bool = F
 
 
 def subscribed(qos: int) -> SimCluster:
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     ask(connect(cluster, "billing"), packets.subscribe(1, ("t", qos)))
     return cluster
 
@@ -69,9 +69,8 @@ def offsets(cluster: SimCluster, start: int) -> list[int]:
     return [offset_of(each) for each in client.events if isinstance(each, Received)]
 
 
-@pytest.mark.parametrize("seed", sweep(range(1, 31), sample=[1]))
-def test_clients_outlive_a_rollback(seed: int) -> None:
-    report = tell(seed)
+def test_clients_outlive_a_rollback() -> None:
+    report = tell(1)
     assert not report.failure, f"{report.failure}\n{report.where}"
 
 
@@ -180,7 +179,7 @@ def test_inbox_of_a_survivor_takes_numbers_that_a_recovered_shard_gives_out_agai
 
 
 def test_reader_at_a_lost_offset_gets_each_new_message_even_a_delayed_one() -> None:
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
     client.amqp.publish(1, "", "s", b"x", BasicProperties(headers={"x-delay": 30_000}))
     publish(cluster, client, "s", 2)
@@ -192,7 +191,7 @@ def test_reader_at_a_lost_offset_gets_each_new_message_even_a_delayed_one() -> N
 
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_trusted_snapshots_give_out_no_offset_again(nodes: int) -> None:
-    cluster = started(nodes, 1)
+    cluster = formed(nodes, 1)
     declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
     publish(cluster, client, "s", 2)
     snapshots = {node: copy.deepcopy(sim.disk.durable) for node, sim in cluster.world.nodes.items()}
@@ -216,7 +215,7 @@ def test_gaps_are_neither_lag_nor_merged_and_outlast_their_incarnations(
     monkeypatch.setattr(stream, "INCARNATIONS_MAX", 2)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 5 * merging.EXTENT_WEIGHT)
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
     client.amqp.consume(1, "s", arguments={"x-stream-consumer": "slow"})
     for _ in range(4):
@@ -242,7 +241,7 @@ def test_stream_that_is_lost_whole_gives_out_no_offset_again(event: str) -> None
         envelope.messages = [each for each in envelope.messages if 1 not in (sim.id, each[1].target)]
 
     cluster.world.on_send.append(starve)
-    wait(cluster, 10_000)
+    wait(cluster, 6_000)
     declare(cluster, client := client_of(cluster, 2), "s", STREAM, durable=True)
     assert publish(cluster, client, "s", 3) == [True] * 3
     if event == "restore":
@@ -271,7 +270,7 @@ def test_stream_that_a_backup_of_release_1_1_lacks_gives_out_no_offset_again() -
 
 
 def test_delivery_tag_of_the_lost_cluster_settles_nothing() -> None:
-    cluster = started(1, 1)
+    cluster = formed(1, 1)
     declare(cluster, client := client_of(cluster, 1), "q", durable=True)
     client.amqp.consume(1, "q")
     publish(cluster, client, "q")

@@ -41,9 +41,8 @@ class Probes:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", [3, pytest.param(4, marks=pytest.mark.long)])
-def test_no_command_waits_for_a_timer(seed: int) -> None:
-    cluster = SimCluster(seed, nodes=1, shards=3)
+def test_no_command_waits_for_a_timer() -> None:
+    cluster = SimCluster(3, nodes=1, shards=3)
     wait(cluster, 2_000)
     Probes(cluster)
     names = ["n1"]

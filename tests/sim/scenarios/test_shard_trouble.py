@@ -13,8 +13,9 @@ from tests.amqp_client import Received
 from tests.node.parts import host_of, known_leader, replica_at, replica_set_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import Publisher, connected
-from tests.sim.steps import placed, step
+from tests.sim.steps import step
 
 SHARD = 1
 
@@ -23,7 +24,7 @@ class Shard:
     """A cluster with one shard, which has the queue q."""
 
     def __init__(self, nodes: int = 5) -> None:
-        self.cluster: SimCluster = placed(nodes, 1)
+        self.cluster: SimCluster = formed(nodes, 1)
         self.voters, self.leader = self.cluster.roster.placements[SHARD]
         self.gateways = self.cluster.gateways(SHARD)
 

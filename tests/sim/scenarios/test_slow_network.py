@@ -5,15 +5,16 @@ import pytest
 from node.session.delivery import read_ahead
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.steady_load import JOB_MS, Worker, connected
-from tests.sim.steps import ready_cluster, step
+from tests.sim.steps import step
 
 MEASURED_MS = 1000
 
 
 def _working(work_at: int, round_trip_ms: int) -> tuple[SimCluster, Worker]:
     """Fill a queue that node 1 leads. Then let a worker on the node `work_at` take jobs for three seconds."""
-    cluster = ready_cluster()
+    cluster = formed()
     publisher, client = connected(cluster, 1), connected(cluster, work_at)
     for _ in range(3000):
         publisher.amqp.publish(1, "", "q", b"")

@@ -4,25 +4,16 @@ from itertools import cycle
 
 import pytest
 
-from cluster.cluster_time import TICK_MS
 from cluster.membership.availability import Readiness
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
+from cluster.timeouts import ELECTION_TIMEOUT_MS
 from tests.node.parts import directory_of, groups_of, health_of, host_of, membership_of, replica_at
 from tests.sim.cluster import SimCluster
-from tests.sim.limits import Limits
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.gateway import until
 from tests.sim.steps import client_of, wait
-
-ELECTION_MS = 2_000
-
-
-def placed(nodes: int, shards: int) -> SimCluster:
-    limits = Limits(election_ticks=ELECTION_MS // TICK_MS, heartbeat_ticks=4)
-    cluster = SimCluster(1, nodes, shards, limits)
-    until(cluster, cluster.is_placed)
-    wait(cluster, 1_000)
-    return cluster
+from tests.sweeps import sweep
 
 
 def leader_of(cluster: SimCluster, gid: int) -> Group | None:
@@ -36,7 +27,7 @@ def transfer(cluster: SimCluster, leader: Group, target: int) -> None:
 
 
 def test_wanted_leader_does_not_campaign_against_the_candidate_that_it_voted_for() -> None:
-    cluster = placed(3, 1)
+    cluster = formed(3, 1)
     old = leader_of(cluster, 1)
     assert old is not None and old.node == cluster.roster.placements[1].leader
     for sim in cluster.world.nodes.values():
@@ -52,7 +43,7 @@ def test_wanted_leader_does_not_campaign_against_the_candidate_that_it_voted_for
 
 def test_transfer_to_a_node_that_has_yet_to_apply_a_membership_change() -> None:
     """After a short pause, it reads the commit of the change and the request to campaign in one turn."""
-    cluster = placed(4, 4)
+    cluster = formed(4, 4)
     old = leader_of(cluster, 1)
     assert old is not None
     target = next(node for node in old.configuration.voters if node != old.node)
@@ -69,13 +60,13 @@ def test_transfer_to_a_node_that_has_yet_to_apply_a_membership_change() -> None:
     transfer(cluster, old, target)
     wait(cluster, 100)
     cluster.world.resume(target)
-    wait(cluster, ELECTION_MS // 2)
+    wait(cluster, ELECTION_TIMEOUT_MS // 2)
     assert old.leader == target
 
 
 def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
     """The voters lack some lease all the time, but none for long. A node without replicas keeps all of its leases."""
-    cluster = placed(4, 20)
+    cluster = formed(4, 20)
     for core in cluster.cores.values():
         host_of(core).balancer.rebalance = lambda *_: None
     idle = 4
@@ -94,7 +85,7 @@ def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
     assert all(client.is_open for client in clients)
 
 
-@pytest.mark.parametrize("moment", ["planned", "formed", "voted"])
+@pytest.mark.parametrize("moment", sweep(["planned", "formed", "voted"], sample=["planned", "voted"]))
 def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -> None:
     cluster = SimCluster(1, nodes=4, shards=1)
 

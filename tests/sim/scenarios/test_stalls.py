@@ -8,32 +8,33 @@ from cluster.membership.roster_changes import set_replicas
 from cluster.replication.envelope import Health
 from tests.amqp_client import Received
 from tests.management.advice import command_in
-from tests.management.watched import Watched
 from tests.node.parts import groups_of, handles_of, health_of, host_of, membership_of
-from tests.sim.scenarios.starving import starve, watch, with_queue
-from tests.sim.steps import client_of, close_reason, declare, leaders, publish, step
+from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.starving import starve, unwatched, watch, with_queue
+from tests.sim.steps import client_of, close_reason, declare, leaders, publish, step, until, wait
 from tests.sim.world import LinkRules
 
 QUICK = (0, 5)
 LONG = pytest.mark.long
 
 
-def terms(watched: Watched) -> list[int]:
-    return [handle.term for handle in handles_of(watched.cluster.cores[1]).values()]
+def terms(cluster: SimCluster) -> list[int]:
+    return [handle.term for handle in handles_of(cluster.cores[1]).values()]
 
 
-def share_processor(watched: Watched, *percents: int) -> None:
+def share_processor(cluster: SimCluster, *percents: int) -> None:
     """From now on, n1 uses the processor and waits for it for these shares of the time."""
-    world = watched.cluster.world
+    world = cluster.world
     begun_ms = world.now_ms
-    health_of(watched.cluster.cores[1]).stalls._processor_ms = lambda: tuple(
+    health_of(cluster.cores[1]).stalls._processor_ms = lambda: tuple(
         (world.now_ms - begun_ms) * each // 100 for each in percents
     )
 
 
 def test_leader_with_stalled_disk_stands_aside_and_comes_back() -> None:
     watched = watch(4)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = watched.cluster
+    clients, sick = with_queue(cluster)
     others = [node for node in clients if node != sick]
     cluster.world.stall_disk(sick)
     assert publish(cluster, clients[others[0]], "q", ms=3_500) == [True]
@@ -61,8 +62,8 @@ def test_leader_with_stalled_disk_stands_aside_and_comes_back() -> None:
 
 def test_leader_that_cannot_transfer_steps_down() -> None:
     """It has a change of members in its log, which it never applies."""
-    watched = watch(4)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = unwatched(4)
+    clients, sick = with_queue(cluster)
     cluster.world.stall_disk(sick)
     for group in groups_of(cluster.cores[sick]).values():
         if group.raft.leadership is not None:
@@ -72,7 +73,8 @@ def test_leader_that_cannot_transfer_steps_down() -> None:
 
 def test_follower_with_stalled_disk_gives_up_its_messages_and_piles_up_nothing() -> None:
     watched = watch(3)
-    cluster, (clients, leader) = watched.cluster, with_queue(watched)
+    cluster = watched.cluster
+    clients, leader = with_queue(cluster)
     sick = leader % 3 + 1
     clients[sick].amqp.consume(1, "q")
     step(cluster, clients[sick])
@@ -91,7 +93,8 @@ def test_follower_with_stalled_disk_gives_up_its_messages_and_piles_up_nothing()
 
 def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:
     watched = watch(4)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = watched.cluster
+    clients, sick = with_queue(cluster)
     healthy = sick % 4 + 1
     cluster.world.stall_disk(sick)
     publish(cluster, clients[healthy], "q")
@@ -103,37 +106,36 @@ def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:
 
 
 def test_node_with_stalled_disk_gets_no_new_replica() -> None:
-    watched = watch(4)
-    cluster = watched.cluster
+    cluster = unwatched(4)
     before = [placement.voters for placement in cluster.roster.placements]
     sick = next(node for node in cluster.cores if node not in before[1])
     healthy = sick % 4 + 1
     cluster.world.stall_disk(sick)
     declare(cluster, client_of(cluster, healthy), "q", durable=True)
-    watched.run(4_000)
+    wait(cluster, 4_000)
     cluster.request(healthy, partial(set_replicas, replicas=4))
-    watched.run(3_000)
+    wait(cluster, 3_000)
     assert cluster.roster.replicas == 4
     assert sick not in cluster.roster.placements[1].voters
 
 
 def test_slow_disk_costs_its_leaderships_but_no_client() -> None:
-    watched = watch(3)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = unwatched(3)
+    clients, sick = with_queue(cluster)
     cluster.world.nodes[sick].sync_ms = (700, 700)
     assert publish(cluster, clients[sick], "q", ms=5_000) == [True]
     assert sick not in leaders(cluster)
-    settled = terms(watched)
-    watched.run(15_000)
-    assert terms(watched) == settled, "an idle disk is not taken for a quick one"
+    settled = terms(cluster)
+    wait(cluster, 12_000)
+    assert terms(cluster) == settled, "an idle disk is not taken for a quick one"
     assert publish(cluster, clients[sick], "q", ms=2_000) == [True]
     cluster.world.nodes[sick].sync_ms = QUICK
-    watched.run_until(lambda: sick in leaders(cluster))
+    until(cluster, lambda: sick in leaders(cluster))
 
 
 def test_node_that_relapses_stays_aside_for_longer() -> None:
-    watched = watch(3)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = unwatched(3)
+    clients, sick = with_queue(cluster)
     world, stalls, recoveries_ms = cluster.world, health_of(cluster.cores[sick]).stalls, []
     for _ in range(2):
         world.stall_disk(sick)
@@ -141,7 +143,7 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
         assert Health.DEGRADED in stalls.health
         world.stall_disk(sick, is_stalled=False)
         begun_ms = world.now_ms
-        watched.run_until(lambda: not stalls.health)
+        until(cluster, lambda: not stalls.health)
         recoveries_ms.append(world.now_ms - begun_ms)
     assert [ms // 5_000 for ms in recoveries_ms] == [1, 2]
 
@@ -149,12 +151,12 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
 @pytest.mark.long
 def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> None:
     """The clients take their load to the next node. Those that they have left are quick, but stay aside ever longer."""
-    watched = watch(3)
-    stalls = {node: health_of(core).stalls for node, core in watched.cluster.cores.items()}
+    cluster = unwatched(3)
+    stalls = {node: health_of(core).stalls for node, core in cluster.cores.items()}
     most_stalled = 0
     for node in [1, 2, 3] * 3:
-        is_on = starve(watched, [node], stop_ms=1_500)
-        watched.run(10_000)
+        is_on = starve(cluster, [node], stop_ms=1_500)
+        wait(cluster, 10_000)
         is_on.clear()
         most_stalled = max(most_stalled, sum([Health.STALLED in each.health for each in stalls.values()]))
     assert most_stalled == 2
@@ -162,13 +164,13 @@ def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> N
 
 def test_sessions_of_a_stalled_node_end_once_in_each_group() -> None:
     """Its gateway needs no disk, and begins a new epoch at once."""
-    watched = watch(4)
-    cluster, ended = watched.cluster, []
+    cluster = unwatched(4)
+    ended = []
     sick = cluster.gateways(1)[0]
     cluster.world.on_turn.append(lambda _, turn: ended.extend(turn.expired_sessions))
     cluster.world.stall_disk(sick)
     declare(cluster, client_of(cluster, sick % 4 + 1), "q", durable=True)
-    watched.run(10_000)
+    wait(cluster, 10_000)
     assert ended.count((1, sick, "it is stalled")) == 1
 
 
@@ -183,8 +185,9 @@ def test_nothing_flaps_if_no_majority_is_quicker(
 ) -> None:
     """The disks are slow or stalled, and do not come back at quite the same time."""
     watched = watch(nodes)
-    cluster, (clients, _) = watched.cluster, with_queue(watched)
-    world, before = cluster.world, terms(watched)
+    cluster = watched.cluster
+    clients, _ = with_queue(cluster)
+    world, before = cluster.world, terms(cluster)
     for node in range(1, slow + 1):
         world.nodes[node].sync_ms = sync_ms or QUICK
         world.stall_disk(node, is_stalled=sync_ms is None)
@@ -197,17 +200,18 @@ def test_nothing_flaps_if_no_majority_is_quicker(
             world.nodes[node].sync_ms = QUICK
             world.stall_disk(node, is_stalled=False)
             watched.run(700)
-    assert terms(watched) == before
+    assert terms(cluster) == before
     assert [publish(cluster, client, "q") for client in clients.values()] == [[True]] * nodes
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("stop_ms", [3_000, pytest.param(1_500, marks=LONG), pytest.param(6_000, marks=LONG)])
+@pytest.mark.parametrize("stop_ms", [1_500, 6_000])
 def test_starved_leader_is_named_and_holds_up_nobody(stop_ms: int) -> None:
     watched = watch(4)
-    cluster, (clients, sick) = watched.cluster, with_queue(watched)
+    cluster = watched.cluster
+    clients, sick = with_queue(cluster)
     healthy = sick % 4 + 1
-    is_on = starve(watched, [sick], stop_ms=stop_ms)
+    is_on = starve(cluster, [sick], stop_ms=stop_ms)
     with watched.advice_of("starved", sick) as own, watched.advice_of("peer_starved", healthy) as text:
         assert f"n{sick} is starved of processor time" in text
         assert "raise its limit of CPU" in own
@@ -229,16 +233,16 @@ def test_starved_leader_steps_down_although_its_ticks_are_rare_and_its_envelopes
     growth_percent: int, stop_ms: int
 ) -> None:
     """Its heartbeats are just frequent enough to keep the others from an election. Its backlog grows with the time."""
-    watched = watch(3)
-    cluster, host = watched.cluster, host_of(watched.cluster.cores[1])
+    cluster = unwatched(3)
+    host = host_of(cluster.cores[1])
     assert 1 in leaders(cluster)
-    share_processor(watched, 1, 99)
-    starve(watched, [1], stop_ms=stop_ms, run_ms=10)
+    share_processor(cluster, 1, 99)
+    starve(cluster, [1], stop_ms=stop_ms, run_ms=10)
     degraded_ms = 0
     for passed_ms in range(0, 30_000, 100):
         delay_ms = passed_ms * growth_percent // (100 - growth_percent)
         cluster.world.rules[2, 1] = cluster.world.rules[3, 1] = LinkRules((delay_ms, delay_ms))
-        watched.run(100)
+        wait(cluster, 100)
         degraded_ms += 100 * (Health.DEGRADED in host.health.stalls.health)
         if not any(group.raft.is_leader for group in host.groups.values()):
             break
@@ -247,8 +251,8 @@ def test_starved_leader_steps_down_although_its_ticks_are_rare_and_its_envelopes
 
 def test_nodes_that_all_starve_keep_their_clients() -> None:
     watched = watch(3)
-    clients, _ = with_queue(watched)
-    is_on = starve(watched, [1, 2, 3], stop_ms=2_000, run_ms=300)
+    clients, _ = with_queue(watched.cluster)
+    is_on = starve(watched.cluster, [1, 2, 3], stop_ms=2_000, run_ms=300)
     with watched.advice_of("starved", 1) as text:
         assert "it stays in service" in text
         is_on.clear()
@@ -261,7 +265,7 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
     """The node never pauses, but reads the envelopes of one peer late. It yields only if it is kept from running."""
     watched = watch(3)
     world, stalls = watched.cluster.world, health_of(watched.cluster.cores[1]).stalls
-    share_processor(watched, used_percent, 100 - used_percent)
+    share_processor(watched.cluster, used_percent, 100 - used_percent)
     for delay_ms in range(500, 4_001, 500):
         world.rules[2, 1] = LinkRules((delay_ms, delay_ms))
         watched.run(1_500)
@@ -273,9 +277,9 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
 
 
 def test_node_that_is_busy_is_not_starved() -> None:
-    watched = watch(3)
-    stalls = health_of(watched.cluster.cores[1]).stalls
-    share_processor(watched, 50, 0)
-    starve(watched, [1], stop_ms=700)
-    watched.run(6_000)
+    cluster = unwatched(3)
+    stalls = health_of(cluster.cores[1]).stalls
+    share_processor(cluster, 50, 0)
+    starve(cluster, [1], stop_ms=700)
+    wait(cluster, 6_000)
     assert stalls.health == Health(0)

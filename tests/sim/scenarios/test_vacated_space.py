@@ -9,8 +9,9 @@ from node.control import hollower
 from node.control.queue_moves import copy_sender
 from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.scenarios.moving import is_at_rest
-from tests.sim.steps import client_of, consume, declare, record_of, started, step, until, wait
+from tests.sim.steps import client_of, consume, declare, record_of, step, until, wait
 
 NAMES = [f"q{number}" for number in range(12)]
 BODIES = [b"%2000d" % number for number in range(5)]
@@ -20,8 +21,7 @@ PASS_MS = hollower.SERIES_GAP_MS + 6 * hollower.ROUND_INTERVAL_MS
 
 def filled() -> tuple[SimCluster, int]:
     """Each entry has a message of each queue. Returns their shard too."""
-    cluster = started(1, 2)
-    until(cluster, cluster.is_placed)
+    cluster = formed(1, 2)
     client = client_of(cluster, 1)
     for name in NAMES:
         declare(cluster, client, name, durable=True)

@@ -16,18 +16,21 @@ from tests.management.api.simulated import apis_of
 from tests.node.parts import known_leader, replica_at
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
+from tests.sim.scenarios.clusters import formed
 from tests.sim.standby.cuts import Cuts
 from tests.sim.standby.site import Site, promoted
-from tests.sim.steps import client_of, declare, placed, publish, record_of, started, step, until, wait
+from tests.sim.steps import FULL, client_of, declare, publish, record_of, step, until, wait
 
 BODIES = [b"%d" % number for number in range(6)]
 EXPIRING = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
-HOLDS_ONE = {"x-max-length": 1, "x-overflow": "reject-publish"}
+TARGETS = pytest.mark.parametrize("target", [None, FULL], ids=["missing", "full"])
+
+pytestmark = pytest.mark.rotates("target", 1)
 
 
 def with_waiting(target: dict[str, Any] | None) -> SimCluster:
     """The queue `q` has `BODIES` for the queue `dead`, which is missing if it has no arguments."""
-    cluster = started(3, 2)
+    cluster = formed(3, 2)
     client = client_of(cluster, 1)
     if target is not None:
         declare(cluster, client, "dead", target, durable=True)
@@ -46,7 +49,7 @@ def read_dead(cluster: SimCluster, target: dict[str, Any] | None) -> list[bytes]
     return [event.body for event in reader.events if isinstance(event, Received)]
 
 
-@pytest.mark.parametrize("target", [None, HOLDS_ONE], ids=["missing", "full"])
+@TARGETS
 def test_next_leader_takes_them_up(target: dict[str, Any] | None) -> None:
     cluster = with_waiting(target)
     cluster.crash(known_leader(cluster.cores[1], record_of(cluster).group))
@@ -54,7 +57,7 @@ def test_next_leader_takes_them_up(target: dict[str, Any] | None) -> None:
     assert read_dead(cluster, target) == BODIES
 
 
-@pytest.mark.parametrize("target", [None, HOLDS_ONE], ids=["missing", "full"])
+@TARGETS
 def test_they_move_with_their_queue(target: dict[str, Any] | None) -> None:
     cluster = with_waiting(target)
     other = 3 - record_of(cluster).group
@@ -63,7 +66,7 @@ def test_they_move_with_their_queue(target: dict[str, Any] | None) -> None:
     assert read_dead(cluster, target) == BODIES
 
 
-@pytest.mark.parametrize("target", [None, HOLDS_ONE], ids=["missing", "full"])
+@TARGETS
 def test_restored_backup_has_them(target: dict[str, Any] | None) -> None:
     cluster = with_waiting(target)
     restored = RestoredCluster(finish(cluster, 2, begin(cluster, 2)))
@@ -71,7 +74,7 @@ def test_restored_backup_has_them(target: dict[str, Any] | None) -> None:
     assert read_dead(restored, target) == BODIES
 
 
-@pytest.mark.parametrize("target", [None, HOLDS_ONE], ids=["missing", "full"])
+@TARGETS
 def test_promoted_standby_has_them(target: dict[str, Any] | None) -> None:
     cuts = Cuts()
     with cuts.noting():
@@ -92,7 +95,7 @@ def test_promoted_standby_has_them(target: dict[str, Any] | None) -> None:
 
 
 def test_next_leader_gives_released_letters_to_no_temporary_queue() -> None:
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", EXPIRING | {"x-dead-letter-exchange": "later"}, durable=True)
     assert publish(cluster, client, "q", 3) == [True] * 3
@@ -127,7 +130,7 @@ RENUMBERED = pytest.mark.xfail(
     "is_unbound", [pytest.param(False, id="bound"), pytest.param(True, id="bound anew", marks=RENUMBERED)]
 )
 def test_letter_arrives_once_if_its_leader_dies_before_it_reports_the_arrival(is_unbound: bool) -> None:
-    cluster = placed(3, 3)
+    cluster = formed(3, 3)
     survivor = known_leader(cluster.cores[1], METADATA_GROUP)  # so an unbinding needs no election
     client = client_of(cluster, survivor)
     declare(cluster, client, "dead", durable=True)
@@ -155,7 +158,7 @@ def test_letter_arrives_once_if_its_leader_dies_before_it_reports_the_arrival(is
 
 def test_hold_reaches_a_node_without_a_replica_and_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiting_letters, "WAITING_MAX", 2)
-    cluster = placed(5, 3)
+    cluster = formed(5, 3)
     declare(
         cluster,
         client_of(cluster, 1),
@@ -170,7 +173,7 @@ def test_hold_reaches_a_node_without_a_replica_and_ends(monkeypatch: pytest.Monk
 
 
 def test_exclusive_target_on_a_dead_node_holds_up_no_other() -> None:
-    cluster = started(3, 1)
+    cluster = formed(3, 1)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.direct"}, durable=True)
     leader = known_leader(cluster.cores[1], record_of(cluster).group)

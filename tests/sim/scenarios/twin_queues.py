@@ -5,7 +5,8 @@ import random
 from node.message.properties import BasicProperties
 from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
-from tests.sim.steps import client_of, declare, started, step, until, wait
+from tests.sim.scenarios.clusters import formed
+from tests.sim.steps import client_of, declare, step, wait
 
 TWINS = ("q", "twin")
 COUNT = 300
@@ -20,8 +21,7 @@ KINDS = {
 
 
 def filled(arguments: dict, *, has_delays: bool = False) -> SimCluster:
-    cluster, chance = started(3, 2), random.Random(1)
-    until(cluster, cluster.is_placed)
+    cluster, chance = formed(3, 2), random.Random(1)
     client = client_of(cluster, 1)
     for name in TWINS:
         declare(cluster, client, name, arguments, durable=True)
