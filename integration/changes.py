@@ -22,7 +22,7 @@ from typing import Any
 import pika
 from pika.exceptions import AMQPError, ChannelClosedByBroker, UnroutableError
 
-from integration.harness import HOST, Node, temporary_directory
+from integration.harness import ANSWER_S_MAX, HOST, Node, temporary_directory
 from integration.helpers.cuttable_cluster import CuttableCluster
 from tests.contract.driver import Dialect, Done, Event, Login, Message, Refused
 from tests.contract.drivers import dialects
@@ -31,7 +31,6 @@ OFFSETS = {"amqp091": 0, "amqp10": 0, "stomp": 5, "mqtt": 10}
 """How far each protocol's port lies above the node's port for AMQP."""
 DIALECTS = [each for each in dialects() if str(each) in ("AMQP-0-9-1", "AMQP-1.0", "STOMP", "MQTT-5-clean")]
 FORBIDDEN = ("channel.close 403", "rejected unauthorized-access", "ERROR access_refused", "PUBACK 0x87")
-ANSWER_S_MAX = 30.0
 FAULT_S = 8.0
 """A fault lasts so long, which is longer than the grace period. So does the calm between two."""
 PASSWORD = "changes"
@@ -106,6 +105,8 @@ class Worker:
         self._name = f"w{number}"
         self._keys = (f"{self._name}k{each}" for each in itertools.count())
         self._result = result
+        self._plays = itertools.cycle((self._bind, self._subscribe, self._revoke, self._delete))
+        self._subscribers = itertools.islice(itertools.cycle(DIALECTS), number, None)
         self._bound: dict[
             str, tuple[bool, str]
         ] = {}  # by key: whether its message must be in the queue, and its use
@@ -120,7 +121,7 @@ class Worker:
 
     def play_round(self) -> None:
         here, there = self._rng.sample(self._nodes, 2)
-        play = self._rng.choice((self._bind, self._subscribe, self._revoke, self._delete))
+        play = next(self._plays)
         with suppress(*UNANSWERED):
             if not self._may_write:
                 self._permit(here, ".*")
@@ -153,7 +154,7 @@ class Worker:
         return True
 
     def _subscribe(self, here: Node, there: Node, dialect: Dialect) -> None:
-        kind = self._rng.choice(DIALECTS)
+        kind = next(self._subscribers)
         with self._client(dialect, there) as publisher, self._client(kind, here) as subscriber:
             for key in (next(self._keys), next(self._keys)):
                 subscriber.driver.subscribe(key)
@@ -247,8 +248,12 @@ def run(cluster: AllProtocols, changes: int, *, workers: int = 4, has_faults: bo
     node.api("POST", "bindings/%2F/e/amq.topic/q/other-route", {"routing_key": "#"})
     team = [Worker(cluster.nodes, number, result) for number in range(workers)]
 
+    def is_enough() -> bool:
+        has_met_faults = faults is None or faults.done() or len(result.faults) == 2  # a kill and a cut-off
+        return has_met_faults and result.used.total() + sum(each.unjudged for each in team) >= changes
+
     def work(worker: Worker) -> None:
-        while result.used.total() + sum(each.unjudged for each in team) < changes and not is_over.is_set():
+        while not is_enough() and not is_over.is_set():
             worker.play_round()
 
     with ThreadPoolExecutor(workers + 1) as pool:

@@ -20,7 +20,7 @@ import contextlib
 import random
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -28,16 +28,17 @@ from typing import Any
 import pika
 
 from integration.clients.blocking import Channel, Client
-from integration.harness import HOST, Cluster, Node, temporary_directory
+from integration.harness import HOST, READY_S_MAX, Cluster, Node, temporary_directory
 from integration.helpers.disk_damage import kinds
 from integration.helpers.history import History, Link
 from integration.helpers.traffic import PREFETCH, Consumer, Publisher, decode
 
-DRAIN_S_MAX = 120.0
 DOWN_S = 1.0
 """A node that was killed is started again after this."""
 STILL_S = (0.5, 2.0, 4.0, 5.5, 7.0)
 """Shorter and longer than others wait before they take a node for dead."""
+PERIOD_S_MAX = 0.1
+"""Between two bursts of a publisher, so that a fault meets messages on their way at a low rate too."""
 CONNECTION_FORCED = 320
 TAIL_SHARE = 0.95
 """Without disturbance for the last of the messages: what is lost then was lost, not late."""
@@ -124,12 +125,10 @@ class Run:
         self._start_clients()
         try:
             await self._disturb()
-            await self._wait(
-                self._has_enough, DRAIN_S_MAX + self.options.messages / 500, "messages were confirmed"
-            )
+            await self._wait(self._has_enough, "confirmed")
             for publisher in self._publishers:
                 await publisher.stop()
-            await self._wait(self._is_drained, DRAIN_S_MAX, "messages were consumed and acked")
+            await self._wait(self._is_drained, "consumed")
         finally:
             for client in [*self._publishers, *self._consumers]:
                 await client.stop()
@@ -153,6 +152,7 @@ class Run:
         for i in range(options.publishers):
             queue = self._queues[i % len(self._queues)]
             publisher = Publisher(f"p{i}", queue, nodes, i, self.history, size=options.size, rate=rate)
+            publisher.period_s = min(publisher.period_s, PERIOD_S_MAX)
             publisher.enough = self._is_enough_in_flight
             self._publishers.append(publisher)
         queues = [self._queues[i % len(self._queues)] for i in range(options.consumers)]
@@ -179,15 +179,19 @@ class Run:
             self.cluster.counts(queue, self.cluster.nodes[0]) == (0, 0) for queue in self._queues
         )
 
-    async def _wait(self, condition: object, timeout_s: float, what: str) -> None:
-        assert callable(condition)
-        deadline = time.monotonic() + timeout_s
-        while time.monotonic() < deadline:
+    async def _wait(self, condition: Callable[[], object], counter: str) -> None:
+        """Wait for as long as this counter of the history keeps rising, however slowly."""
+        count, deadline = -1, 0.0
+        while True:
             with contextlib.suppress(OSError, StopIteration):
                 if await asyncio.to_thread(condition):
                     return
+            if count < (count := getattr(self.history, counter)):
+                deadline = time.monotonic() + READY_S_MAX
+            elif time.monotonic() > deadline:
+                self.result.errors.append(f"no message was {counter} for {READY_S_MAX:.0f} s, after {count}")
+                return
             await asyncio.sleep(0.2)
-        self.result.errors.append(f"not all {what} within {timeout_s:.0f} s")
 
     def _drain(self) -> None:
         """Whatever is left, on every node in turn."""
@@ -296,9 +300,7 @@ class Run:
         follower.kill()
         self.result.kills += 1
         most = self.options.messages * 0.8
-        await self._wait(
-            lambda: self.history.confirmed >= most, DRAIN_S_MAX + most / 500, "messages were confirmed"
-        )
+        await self._wait(lambda: self.history.confirmed >= most, "confirmed")
         await asyncio.to_thread(cluster.restart, follower)
         for each in sorted({0, *self._groups}):
             if not await asyncio.to_thread(cluster.wait_caught_up, each, follower):
@@ -313,9 +315,7 @@ class Run:
         self._target = max(self._target, self.history.confirmed + self.options.messages // 10)
         other.kill()
         self.result.kills += 1
-        await self._wait(
-            self._has_enough, DRAIN_S_MAX, "messages were confirmed with the node that came back"
-        )
+        await self._wait(self._has_enough, "confirmed")
         await asyncio.to_thread(cluster.restart, other)
 
 

@@ -41,7 +41,10 @@ def leave(node: Node, number: int) -> None:
 
 
 def check(node: Node, count: int) -> None:
-    """Assert that all is there of `count` calls of `leave`. This uses the state up."""
+    """Assert that all is there of `count` calls of `leave`. This uses the state up.
+
+    Call it before other checks: the letters raise an alarm, and an expired one is dropped a minute after an upgrade.
+    """
     bodies = [b"%d" % number for number in range(count)]
     with connected(node) as channel:
         for queue in (LATE_QUEUE, MISSING_QUEUE):

@@ -9,9 +9,9 @@ import pika
 from pika.adapters.blocking_connection import BlockingChannel
 
 from integration import fork_server
-from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node
+from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node
 
-RUN_S_MAX = 90
+RUN_S_MAX = READY_S_MAX
 FEW_SHARDS = {"shards": 4}
 
 

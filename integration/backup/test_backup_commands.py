@@ -34,12 +34,13 @@ from integration.backup.commands import (
 from integration.docs.pages import commands
 from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
 from integration.helpers.raw_stream import open_stream_ports
+from integration.mqtt.cluster import MqttCluster
 from node.backup.catalog import Catalog
 from node.backup.targets.folder import Folder
 from node.storage.data_directory import has_data
 from tests.backup.golden import GOLDEN, IDENTITY, MESSAGES, PASSWORD, WITHOUT_MQTT
 from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import NEWEST
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -91,22 +92,57 @@ def test_a_wrong_login_gets_one_line_and_leaves_nothing(
     assert os.listdir(tmp_path) == []
 
 
+def check_messages(port: int) -> None:
+    with channel_of(f"amqp://anna:{PASSWORD}@{HOST}:{port}/shop") as channel:
+        channel.basic_publish("events", "order.new", b"new")
+        found = {queue: take_all(channel, queue) for queue in MESSAGES}
+    assert found == MESSAGES | {"orders": [*MESSAGES["orders"], b"new"]}
+
+
 @pytest.mark.parametrize("backup", sorted(GOLDEN.iterdir()), ids=lambda path: path.name)
-def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -> None:
+def test_backup_of_each_release_is_restored(tmp_path: Path, backup: Path) -> None:
+    cluster = MqttCluster(tmp_path, released_records.SETTINGS, nodes=1)
+    open_stream_ports(cluster)
+    (node,) = cluster.nodes
+    succeed("restore", backup, "--identity", IDENTITY, "--config", node.file)
+    with cluster:
+        release = "0.3.0" if backup.name == WITHOUT_MQTT else backup.name  # that format holds no more than it
+        for part in (
+            released_letters,
+            released_streams,
+            released_records,
+            released_task_queues,
+            released_ids,
+        ):
+            if release not in part.RELEASES_WITHOUT:
+                part.check(node, 2)
+        if release not in released_mqtt.RELEASES_WITHOUT:
+            released_mqtt.check(cluster.mqtt_ports, range(2), is_restored=True)
+        check_messages(node.amqp)
+
+
+def test_dev_restores_a_backup(tmp_path: Path) -> None:
     lock, base = claim_ports(2)
-    ports = ("--amqp-port", base, "--http-port", base + 1000, "--cluster-port", base + 2000)
+    ports = (
+        "--amqp-port",
+        base,
+        "--http-port",
+        base + 1000,
+        "--cluster-port",
+        base + 2000,
+        "--mqtt-port",
+        base + 5,
+    )
     arguments = (
         "dev",
         "--restore",
-        backup,
+        GOLDEN / NEWEST,
         "--identity",
         IDENTITY,
         "--nodes",
         2,
         "--data",
         tmp_path,
-        "--mqtt-port",
-        base + 5,
         *ports,
     )
     command = [sys.executable, "-m", "node", *map(str, arguments)]
@@ -117,36 +153,13 @@ def test_dev_restores_the_backup_of_each_release(tmp_path: Path, backup: Path) -
                 "2",
                 "nodes",
             ]
-            with channel_of(f"amqp://anna:{PASSWORD}@{HOST}:{base + 1}/shop") as channel:
-                channel.basic_publish("events", "order.new", b"new")
-                found = {queue: take_all(channel, queue) for queue in MESSAGES}
-            if backup.name != WITHOUT_MQTT:
-                released_mqtt.check([base + 5, base + 6], range(2), is_restored=True)
+            check_messages(base + 1)
+            released_mqtt.check([base + 5, base + 6], range(2), is_restored=True)
         finally:
             dev.terminate()
             dev.communicate()
-    assert found == MESSAGES | {"orders": [*MESSAGES["orders"], b"new"]}
     again = warren(*arguments)
     assert (again.returncode, "holds a cluster" in again.stderr) == (2, True)
-
-
-@pytest.mark.parametrize(
-    "release", [each for each in RELEASES if each not in released_streams.RELEASES_WITHOUT]
-)
-def test_streams_links_and_records_in_the_backup_of_a_release_go_on(tmp_path: Path, release: str) -> None:
-    key = {"WARREN_BACKUP_IDENTITY_FILE": str(IDENTITY)}
-    cluster = restored(tmp_path, GOLDEN / release, 1, key, released_records.SETTINGS)
-    open_stream_ports(cluster)
-    with cluster:
-        released_streams.check(cluster.nodes[0], 2)
-        if release not in released_records.RELEASES_WITHOUT:
-            released_records.check(cluster.nodes[0], 2)
-        if release not in released_task_queues.RELEASES_WITHOUT:
-            released_task_queues.check(cluster.nodes[0], 2)
-        if release not in released_ids.RELEASES_WITHOUT:
-            released_ids.check(cluster.nodes[0], 2)
-        if release not in released_letters.RELEASES_WITHOUT:
-            released_letters.check(cluster.nodes[0], 2)
 
 
 def has_recorded_restore(node: Node, backup_id: str) -> bool:

@@ -1,4 +1,4 @@
-"""A backup and a restore outlast two minutes in which their store ends all connections."""
+"""A backup and a restore outlast a time in which their store ends all connections."""
 
 import contextlib
 import os
@@ -20,7 +20,6 @@ from tests.backup.s3_server import ABSENT, BUCKET, find, s3_server
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.timeout(900),
     pytest.mark.skipif(not find(), reason=ABSENT),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
@@ -107,6 +106,7 @@ def test_backup_and_restore_go_on_where_they_stopped(
     assert "new cut" not in notes
     assert relay.passed_bytes < (MESSAGES + 10) * MESSAGE_BYTES
     cluster = Cluster(tmp_path / "new", 1, name="restored")
+    relay.outage_s = 10  # no node waits for a restore
     run_through_outage(relay, variables, "restore", target, "--config", cluster.nodes[0].file)
     assert relay.passed_bytes < (2 * MESSAGES + 2) * MESSAGE_BYTES  # it verifies first
     with cluster, channel_of(cluster.nodes[0].url) as channel:

@@ -9,12 +9,11 @@ from pathlib import Path
 import pytest
 
 from integration.cgroups.container import Container, contained
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 
-pytestmark = [pytest.mark.cgroup_v2, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.cgroup_v2, pytest.mark.long]
 
 MIB = 1 << 20
-WAIT_S = 120
 
 
 def _alarms(node: Node) -> dict[str, str]:
@@ -45,9 +44,9 @@ def test_alarm_counts_other_processes_but_no_page_cache_and_follows_the_limit(
         assert "alarm memory" not in node.log()
 
         with _neighbour(container, 280 * MIB - container.held_bytes()):
-            assert wait_for(lambda: "for other processes" in _alarms(node).get("memory", ""), WAIT_S)
+            assert wait_for(lambda: "for other processes" in _alarms(node).get("memory", ""), READY_S_MAX)
             container.limit(512 * MIB, file)
-            assert wait_for(lambda: not _alarms(node), WAIT_S)
+            assert wait_for(lambda: not _alarms(node), READY_S_MAX)
         assert container.kills() == 0
 
 
@@ -56,13 +55,15 @@ def test_only_a_kill_by_the_kernel_is_one_for_memory(tmp_path: Path) -> None:
     (node,) = cluster.nodes
     with contained(cluster.nodes, 320 * MIB) as (container,), cluster:
         with _neighbour(container, 280 * MIB - container.held_bytes()):
-            assert wait_for(lambda: "memory alarm" in (node.home / "data/warren.memory").read_text(), WAIT_S)
+            assert wait_for(
+                lambda: "memory alarm" in (node.home / "data/warren.memory").read_text(), READY_S_MAX
+            )
             node.kill()
         cluster.restart(node)
         assert _alarms(node) == {} and "short of memory" not in node.log()
 
         container.limit(16 * MIB)
-        assert wait_for(lambda: not node.is_running, WAIT_S) and container.kills() > 0
+        assert wait_for(lambda: not node.is_running, READY_S_MAX) and container.kills() > 0
         container.limit(320 * MIB)
         cluster.restart(node)
         assert "for its memory" in _alarms(node)["out_of_memory"]

@@ -14,7 +14,7 @@ import subprocess
 import sys
 import traceback
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
@@ -275,7 +275,7 @@ def filled(directory: Path, nodes: int) -> Iterator[Campaign]:
 
 
 def run(
-    directory: Path, seeds: range, keep: Path | None = None
+    directory: Path, seeds: Sequence[int], keep: Path | None = None
 ) -> Iterator[tuple[int, list[tuple[Flip, str]], str]]:
     """Yields each seed with what `Campaign.run` returns. The nodes of a bad round are copied into `keep`."""
     for nodes, kind in ((1, "alone"), (3, "cluster")):

@@ -1,7 +1,6 @@
 """Confirmed messages in queues, in a stream and as retained MQTT messages, which are read back byte for byte."""
 
 import contextlib
-import queue
 import random
 from collections.abc import Iterator
 from copy import deepcopy
@@ -10,7 +9,7 @@ from typing import Any, Self
 import pika
 
 from integration.clients.blocking import Channel
-from integration.harness import ANSWER_S_MAX, Node
+from integration.harness import ANSWER_S_MAX, Node, wait_for
 from integration.mqtt.cluster import port
 from integration.mqtt.raw_client import RawClient
 from integration.nothing_lost import connected
@@ -92,15 +91,12 @@ def _device(node: Node) -> Iterator[RawClient]:
 
 
 def _read_queue(channel: Channel, name: str, last: bytes) -> list[bytes]:
-    deliveries: queue.SimpleQueue[Any] = queue.SimpleQueue()
+    deliveries: list[Any] = []
     channel.basic_qos(prefetch_count=1000)
     arguments = {"x-stream-offset": "first"} if name == STREAM else {}
-    channel.basic_consume(name, lambda *delivery: deliveries.put(delivery), arguments=arguments)
-    found: list[bytes] = []
-    with contextlib.suppress(queue.Empty):
-        while last not in found[-1:]:
-            _, _, properties, body = deliveries.get(timeout=ANSWER_S_MAX)
-            found.append(_checked(properties.message_id, body))
+    channel.basic_consume(name, lambda *delivery: deliveries.append(delivery), arguments=arguments)
+    wait_for(lambda: channel.is_closed or any(body == last for *_, body in deliveries), ANSWER_S_MAX, 0.005)
+    found = [_checked(properties.message_id, body) for _, _, properties, body in deliveries]
     if channel.is_closed:  # a node that restarts for its damage has not shown what it has
         raise ConnectionResetError(f"the reader of {name} has lost its channel")
     return found

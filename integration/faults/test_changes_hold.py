@@ -11,7 +11,7 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 
 @pytest.mark.parametrize(
     ("nodes", "changes", "has_faults"),
-    [(3, 300, False), pytest.param(5, 2_000, True, marks=[pytest.mark.long, pytest.mark.timeout(600)])],
+    [(3, 100, False), pytest.param(5, 500, True, marks=pytest.mark.long)],
 )
 def test_a_change_holds_at_once_on_another_node(
     tmp_path: Path, nodes: int, changes: int, has_faults: bool

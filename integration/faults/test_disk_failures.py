@@ -8,7 +8,7 @@ import pika
 import pytest
 
 from integration.faults.kept_queue import kept, publish
-from integration.harness import Cluster, wait_for
+from integration.harness import READY_S_MAX, Cluster, wait_for
 from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
@@ -48,7 +48,7 @@ def test_confirmed_message_outlives_a_flipped_bit_and_a_node_that_missed_it(tmp_
         flip_a_bit(two, CHANCE)
         two.start()
         three.start()
-        assert wait_for(lambda: "this node resyncs" in two.log(), 30)
+        assert wait_for(lambda: "this node resyncs" in two.log(), READY_S_MAX)
         # Nobody may lead until the node with the whole copy is there.
         assert not wait_for(lambda: cluster.leader(group), 3)
         cluster.restart(one)
@@ -74,7 +74,7 @@ def test_consumer_gets_messages_whose_rows_are_damaged_on_its_node(tmp_path: Pat
         cluster.restart(two)
         cluster.wait_ready()
         with connected(two) as channel:
-            got = channel.take("kept", len(bodies), 20)
+            got = channel.take("kept", len(bodies), READY_S_MAX)
         assert got == bodies
         assert "this node resyncs" not in two.log()
 
@@ -98,10 +98,10 @@ def test_cluster_of_one_node_grows_when_its_configuration_names_three(tmp_path: 
         for node in (two, three):
             node.start()
         try:
-            with advice_of("waiting", waiting, lambda condition: wait_for(condition, 60)):
-                assert wait_for(lambda: "waits for all nodes" in str(waiting()), 30)
+            with advice_of("waiting", waiting, lambda condition: wait_for(condition, READY_S_MAX)):
+                assert wait_for(lambda: "waits for all nodes" in str(waiting()), READY_S_MAX)
                 alone.restart(grown)
-            assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], 60)
+            assert wait_for(lambda: two.status()["is_ready"] and three.status()["is_ready"], READY_S_MAX)
             assert [kept(node) for node in (grown, two, three)] == [5, 5, 5]
         finally:
             for node in (two, three):

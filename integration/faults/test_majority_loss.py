@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from integration import fork_server
+from integration.backup.commands import api_url
 from integration.docs.pages import commands
-from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 
@@ -18,17 +20,21 @@ SETTINGS = {"shards": 4}
 QUEUES = ("a", "b", "c", "d")
 
 
-def shell(node: Node, line: str, typed: str = "") -> subprocess.CompletedProcess[str]:
+def run(node: Node, line: str) -> subprocess.CompletedProcess[str]:
+    return fork_server.run(line.split()[1:], 2 * READY_S_MAX, {"WARREN_URL": api_url(node)})
+
+
+def shell(node: Node, line: str, typed: str) -> subprocess.CompletedProcess[str]:
     tools = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     return subprocess.run(
         ["bash", "-euo", "pipefail", "-c", line],
-        env={**os.environ, "PATH": tools, "WARREN_URL": f"http://guest:guest@{HOST}:{node.http}"},
+        env={**os.environ, "PATH": tools, "WARREN_URL": api_url(node)},
         cwd=node.home, input=typed, capture_output=True, text=True, timeout=2 * READY_S_MAX, check=False,
     )  # fmt: skip
 
 
 def refusal(node: Node, line: str) -> str:
-    done = shell(node, line)
+    done = run(node, line)
     assert done.returncode == 1, done
     (text,) = done.stderr.splitlines()
     return text
@@ -77,7 +83,7 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
         survivor.start()
         assert wait_for(lambda: survivor.status()["shards"], READY_S_MAX)
 
-        watcher = f"--url http://watcher:secret@{HOST}:{survivor.http}"
+        watcher = f"--url {api_url(survivor, 'watcher:secret')}"
         assert "Not administrator" in refusal(survivor, f"warren recover --lost n2,n3 --yes {watcher}")
         assert "no answer from n3" in refusal(survivor, "warren recover --lost n2")
         assert "nothing was changed" in refusal(survivor, "warren recover --lost n2 n3")
@@ -103,10 +109,8 @@ def test_one_of_three_goes_on_and_the_cluster_grows_back(tmp_path: Path) -> None
             shutil.rmtree(node.home / "data")
             node.start()
         await_members(survivor, 3)
-        assert (
-            "recover the cluster without the nodes" in shell(survivor, "warren audit --kind cluster").stdout
-        )
-        assert "already" in shell(survivor, "warren recover --lost n2,n3").stdout
+        assert "recover the cluster without the nodes" in run(survivor, "warren audit --kind cluster").stdout
+        assert "already" in run(survivor, "warren recover --lost n2,n3").stdout
         survivor.kill()
         cluster.wait_ready(lost)
         for queue in QUEUES:
@@ -130,9 +134,9 @@ def test_shard_without_any_copy_goes_on_empty(tmp_path: Path) -> None:
         survivors = [node for node in cluster.nodes if node.is_running]
         line = f"warren recover --yes --lost {','.join(homes['a'])}"
         assert wait_for(
-            lambda: "is alive" not in shell(survivors[0], line.replace("--yes", "")).stderr, READY_S_MAX
+            lambda: "is alive" not in run(survivors[0], line.replace("--yes", "")).stderr, READY_S_MAX
         )
-        done = shell(survivors[0], line)
+        done = run(survivors[0], line)
         print(done.stdout)
         assert done.returncode == 0, done
         named = done.stdout.partition("These queues lose ALL their messages")[2].splitlines()
@@ -158,7 +162,7 @@ def test_blank_replacements_that_start_before_the_recovery_become_new_members(tm
             node.start()
         for node in lost:
             assert wait_for(node.status, READY_S_MAX)
-        done = shell(survivor, "warren recover --lost n2,n3 --yes")
+        done = run(survivor, "warren recover --lost n2,n3 --yes")
         assert done.returncode == 0, done
         await_members(survivor, 3)
         survivor.kill()

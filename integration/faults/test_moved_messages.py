@@ -2,12 +2,11 @@
 
 from pathlib import Path
 
-from integration.harness import Cluster, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, wait_for
 from integration.helpers.failover_scenario import confirming, connect, declare, drain, send
 
 COUNT = 1500
 """More than are in flight at once."""
-ARRIVED_S_MAX = 30
 
 
 def test_moved_messages_arrive_once(tmp_path: Path) -> None:
@@ -29,7 +28,7 @@ def test_moved_messages_arrive_once(tmp_path: Path) -> None:
             ready: int = asked.api("GET", "queues/%2F/to")["messages_ready"]
             return ready
 
-        wait_for(lambda: arrived() >= COUNT, ARRIVED_S_MAX)
+        wait_for(lambda: arrived() >= COUNT, ANSWER_S_MAX)
         assert drain(channel, "to") == names
         assert drain(channel, "from") == []
         connection.close()

@@ -7,11 +7,10 @@ from pathlib import Path
 import pytest
 
 from integration.backup.commands import api_url, channel_of, succeed
-from integration.harness import Cluster
+from integration.harness import ANSWER_S_MAX, Cluster
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
-ANSWER_S_MAX = 30
 COUNT, PREFETCH = 300, 20
 
 

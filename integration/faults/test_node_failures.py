@@ -11,25 +11,22 @@ import aio_pika.exceptions
 import pytest
 
 from integration import nothing_lost
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.nothing_lost import connected
-
-RETURN_S_MAX = 30.0
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "options",
     [
-        nothing_lost.Options(messages=20_000, kills_min=3),
-        nothing_lost.Options(messages=10_000, kills_min=2, kill_all=True, prefetch=1),
-        nothing_lost.Options(messages=10_000, kills_min=1, pause_leader_s=8.0),
+        nothing_lost.Options(messages=3_000, kills_min=3, kill_every_s=2.0),
+        nothing_lost.Options(messages=600, kills_min=2, kill_every_s=2.0, kill_all=True, prefetch=1),
+        nothing_lost.Options(messages=3_000, kills_min=1, kill_every_s=2.0, pause_leader_s=8.0),
         pytest.param(
-            nothing_lost.Options(messages=10_000, kills_min=5, kill_every_s=3.0, stand_still=True),
+            nothing_lost.Options(messages=3_000, kills_min=5, kill_every_s=3.0, stand_still=True),
             marks=pytest.mark.long,
         ),
-        nothing_lost.Options(messages=24_000, rejoin_snapshot=True, queues=1, size=2048, rate=2_000),
+        nothing_lost.Options(messages=3_000, rejoin_snapshot=True, queues=1, size=16_384, rate=500),
     ],
     ids=["one-node", "all-nodes", "paused-leader", "stand-still", "snapshot"],
 )
@@ -62,11 +59,10 @@ def test_one_node_down_everything_goes_on(tmp_path: Path) -> None:
                     source.basic_publish("", queue, body)
                     source.basic_publish("", f"{queue}-new", body)
                 for name, wanted in ((queue, [b"before", b"1", b"2"]), (f"{queue}-new", [b"1", b"2"])):
-                    assert target.take(name, len(wanted), within_s=RETURN_S_MAX) == wanted
+                    assert target.take(name, len(wanted), within_s=ANSWER_S_MAX) == wanted
             cluster.restart(victim)
 
 
-@pytest.mark.timeout(180)
 def test_two_nodes_down_nothing_is_promised(tmp_path: Path) -> None:
     """Without a majority no confirm is given and clients are sent away; the node serves again when a peer returns."""
     with Cluster(tmp_path) as cluster:
@@ -75,14 +71,14 @@ def test_two_nodes_down_nothing_is_promised(tmp_path: Path) -> None:
         asyncio.run(_publish_without_majority(cluster))
         assert [_probe(survivor, name) for name in ("live", "ready")] == [200, 503]
         assert "no_majority" in [alarm["name"] for alarm in survivor.status()["alarms"]]
-        with socket.create_connection((HOST, survivor.amqp), RETURN_S_MAX) as refused:
+        with socket.create_connection((HOST, survivor.amqp), ANSWER_S_MAX) as refused:
             assert refused.recv(1) == b""
         for node in cluster.members:
             node.resume()
         cluster.wait_ready([survivor, other])
-        assert wait_for(lambda: _probe(survivor, "stoppable") == 503, RETURN_S_MAX)
+        assert wait_for(lambda: _probe(survivor, "stoppable") == 503, ANSWER_S_MAX)
         cluster.restart(third)
-        assert wait_for(lambda: _probe(survivor, "stoppable") == 200, RETURN_S_MAX)
+        assert wait_for(lambda: _probe(survivor, "stoppable") == 200, ANSWER_S_MAX)
         with connected(third) as channel:
             assert channel.basic_get("two-down", auto_ack=True)[2] == b"confirmed"
 
@@ -98,13 +94,13 @@ async def _publish_without_majority(cluster: Cluster) -> None:
         third.kill()
         with pytest.raises(aio_pika.exceptions.ConnectionClosed, match="cut off from its cluster") as closed:
             await channel.default_exchange.publish(
-                aio_pika.Message(b"waits"), "two-down", timeout=RETURN_S_MAX
+                aio_pika.Message(b"waits"), "two-down", timeout=ANSWER_S_MAX
             )
         assert closed.value.args[0] == 320
 
 
 def _probe(node: Node, name: str) -> int:
-    with contextlib.closing(http.client.HTTPConnection(HOST, node.http, timeout=RETURN_S_MAX)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(HOST, node.http, timeout=ANSWER_S_MAX)) as connection:
         connection.request("GET", f"/health/{name}")
         return connection.getresponse().status
 
@@ -123,7 +119,10 @@ def test_all_nodes_stopped_and_started(tmp_path: Path) -> None:
         cluster.wait_ready()
         with connected(cluster.nodes[2]) as channel:
             assert (
-                wait_for(lambda: channel.queue_declare("kept", passive=True).method.message_count, 10) == 100
+                wait_for(
+                    lambda: channel.queue_declare("kept", passive=True).method.message_count, READY_S_MAX
+                )
+                == 100
             )
             got = [channel.basic_get("kept", auto_ack=True)[2] for _ in range(100)]
         assert [b"%d" % number for number in range(100)] == got

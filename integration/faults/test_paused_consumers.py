@@ -4,11 +4,10 @@ from pathlib import Path
 
 import pika
 
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.failover_scenario import confirming, connect, declare, send
 
 PAUSE = "queues/%2F/jobs/pause"
-ARRIVED_S_MAX = 30
 
 
 def state(node: Node) -> tuple[str, int]:
@@ -34,7 +33,7 @@ def test_pause_outlives_its_leader_and_a_restart(tmp_path: Path) -> None:
         channel.basic_qos(prefetch_count=1)
         channel.basic_consume("jobs", take)
         send(publishing, "jobs", "1")
-        wait_for(lambda: got == ["1"], ARRIVED_S_MAX)
+        assert wait_for(lambda: got == ["1"], ANSWER_S_MAX)
         second.api("PUT", PAUSE)
         send(publishing, "jobs", "2", "3")
         leader.kill()
@@ -42,9 +41,9 @@ def test_pause_outlives_its_leader_and_a_restart(tmp_path: Path) -> None:
         assert channel.queue_declare("jobs", passive=True).method.message_count == 3
         assert (got, state(second)) == (["1"], ("paused", 3))
         cluster.restart(leader)
-        wait_for(lambda: state(leader) == ("paused", 3), ARRIVED_S_MAX)
+        assert wait_for(lambda: state(leader) == ("paused", 3), ANSWER_S_MAX)
         leader.api("DELETE", PAUSE)
-        wait_for(lambda: len(got) == 4, ARRIVED_S_MAX)
+        wait_for(lambda: len(got) == 4, ANSWER_S_MAX)
         assert got == ["1", "2", "3", "4"]
         consuming.close()
         other.close()
@@ -54,4 +53,4 @@ def test_pause_outlives_its_leader_and_a_restart(tmp_path: Path) -> None:
         for node in cluster.members:
             node.start()
         cluster.wait_ready()
-        wait_for(lambda: state(leader)[0] == "paused", ARRIVED_S_MAX)
+        assert wait_for(lambda: state(leader)[0] == "paused", ANSWER_S_MAX)

@@ -7,7 +7,7 @@ from pathlib import Path
 import aio_pika
 import aio_pika.exceptions
 
-from integration.harness import Cluster, Node
+from integration.harness import READY_S_MAX, Cluster, Node
 
 COUNT = 20
 PREFETCH = 5
@@ -40,4 +40,4 @@ def test_consumer_of_a_silent_node_goes_on_in_order(tmp_path: Path) -> None:
     """The client gives its node up before the cluster does."""
     with Cluster(tmp_path, settings={"session_grace_ms": 2_000}) as cluster:
         scene = _bodies_after_reconnect(cluster.nodes[0], cluster.nodes[1], "steps")
-        assert asyncio.run(asyncio.wait_for(scene, 60)) == list(range(COUNT))
+        assert asyncio.run(asyncio.wait_for(scene, READY_S_MAX)) == list(range(COUNT))

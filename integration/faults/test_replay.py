@@ -9,12 +9,11 @@ import pytest
 from pika.adapters.blocking_connection import BlockingChannel
 
 from integration.backup.commands import api_url, channel_of, restored, succeed, take_all
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from node.cli.main import main
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
-ANSWER_S_MAX = 30
 BODIES = [b"%d" % number for number in range(600)]
 
 

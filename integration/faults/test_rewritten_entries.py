@@ -7,7 +7,7 @@ from queue import SimpleQueue
 import pika
 import pytest
 
-from integration.harness import Cluster, wait_for
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, wait_for
 
 ROUNDS, PER_ROUND = 3, 400
 QUEUES = {
@@ -46,7 +46,7 @@ def expect(node, queue, numbers):
         arguments = {"x-stream-offset": "first"} if queue == "stream" else {}
         channel.basic_consume(queue, lambda *each: deliveries.put(each), arguments=arguments)
         for number in numbers:
-            _, method, _, got = deliveries.get(timeout=30)
+            _, method, _, got = deliveries.get(timeout=ANSWER_S_MAX)
             assert got == body(queue, number), (queue, number)
             channel.basic_ack(method.delivery_tag)
 
@@ -60,7 +60,9 @@ def test_messages_outlive_kills_and_a_lost_disk(tmp_path):
             leader, numbers = cluster.wait_leader(1), range(start, start + PER_ROUND)
             publish(leader, numbers)
             expect(leader, "retaining", numbers)
-            assert wait_for(lambda node=leader: node.metric("warren_hollowing_freed_bytes_total"), 30)
+            assert wait_for(
+                lambda node=leader: node.metric("warren_hollowing_freed_bytes_total"), READY_S_MAX
+            )
             leader.kill()
             leader.start()
             cluster.wait_ready()

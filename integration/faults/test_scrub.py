@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from integration.backup.commands import api_url, succeed
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import checkpoint_position, flip_bodies, store_of
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
@@ -16,7 +16,6 @@ pytestmark = not_relayed("it damages the replicas of the nodes that it asks")
 
 SETTINGS = {"scrub_bytes_per_s_max": "4GiB", "shards": 1}
 BODIES = [b"message %06d " % number + random.Random(number).randbytes(3_000) for number in range(100)]
-WAIT_S_MAX = 90
 
 
 def publish(node: Node, bodies: list[bytes]) -> None:
@@ -72,18 +71,18 @@ def test_damaged_stores_are_rebuilt_in_turn_once_a_peer_has_proved_its_own(tmp_p
             flip_row(node)
         one.api("POST", "cluster/disks/scrub", {"names": ["n1"]})
         assert wait_for(
-            lambda: all("has damage too" in damage_of(node) for node in cluster.nodes), WAIT_S_MAX, 0.5
+            lambda: all("has damage too" in damage_of(node) for node in cluster.nodes), READY_S_MAX, 0.5
         )
         publish(one, BODIES[50:])
         assert not any("resyncs" in node.log() for node in cluster.nodes)
         flip_row(three, is_undone=True)
         assert wait_for(
             lambda: all("have recovered" in node.log().partition("resyncs")[2] for node in (one, two)),
-            WAIT_S_MAX,
+            READY_S_MAX,
         )
         cluster.wait_ready()
         with connected(one) as channel:
-            assert channel.take("kept", len(BODIES), 20) == BODIES
+            assert channel.take("kept", len(BODIES), READY_S_MAX) == BODIES
         assert "resyncs" not in three.log() and not damage_of(one) and not damage_of(two)
 
 
@@ -102,7 +101,7 @@ def test_checkpoint_that_is_damaged_on_all_nodes_is_written_again(tmp_path: Path
         move_into_lmdb(cluster, *cluster.nodes)
         assert all("from memory" in node.log() and "resyncs" not in node.log() for node in cluster.nodes)
         with connected(one) as channel:
-            assert channel.take("kept", len(BODIES), 20) == BODIES
+            assert channel.take("kept", len(BODIES), READY_S_MAX) == BODIES
 
 
 @pytest.mark.long
@@ -115,10 +114,10 @@ def test_single_node_reports_its_damage_and_goes_on(tmp_path: Path) -> None:
         flip_row(node)
         flip(store_of(node) / "journal.7", 4095)
         node.api("POST", "cluster/disks/scrub", {})
-        assert wait_for(lambda: "ended at" in damage_of(node), WAIT_S_MAX, 0.5)
+        assert wait_for(lambda: "ended at" in damage_of(node), READY_S_MAX, 0.5)
         assert "3 places, 2 not repaired" in damage_of(node) and "cannot do without it" in damage_of(node)
         assert [each["name"] for each in node.status()["alarms"]] == ["damaged_store"]
         with connected(node) as channel:
             assert channel.queue_purge("kept").method.message_count == len(BODIES)
         node.api("POST", "cluster/disks/scrub", {})
-        assert wait_for(lambda: "1 not repaired" in damage_of(node), WAIT_S_MAX, 0.5)
+        assert wait_for(lambda: "1 not repaired" in damage_of(node), READY_S_MAX, 0.5)

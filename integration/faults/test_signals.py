@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.limits.tenants import channel_at
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
@@ -33,8 +33,8 @@ def test_node_starts_and_keeps_its_clients_under_the_signals_of_hooks(tmp_path: 
         starts = node.log().count("serves AMQP")
         node.start()
         # Python itself takes some milliseconds before it runs any of Warren's code.
-        assert wait_for(lambda: _is_ignored(node.pid, signal.SIGUSR2), 60, 0.005)
-        assert wait_for(lambda: _signal_all(node) or node.log().count("serves AMQP") > starts, 100)
+        assert wait_for(lambda: _is_ignored(node.pid, signal.SIGUSR2), READY_S_MAX, 0.005)
+        assert wait_for(lambda: _signal_all(node) or node.log().count("serves AMQP") > starts, READY_S_MAX)
         cluster.wait_ready()
         with channel_at(node) as channel:
             before = _processes(node)
@@ -53,5 +53,5 @@ def test_node_that_exceeds_its_processor_time_says_where_it_was(tmp_path: Path) 
         (node,) = cluster.nodes
         resource.prlimit(node.pid, resource.RLIMIT_CORE, (0, 0))
         os.kill(node.pid, signal.SIGXCPU)
-        assert wait_for(lambda: not node.is_running, 60)
+        assert wait_for(lambda: not node.is_running, READY_S_MAX)
         assert "most recent call first" in node.log()

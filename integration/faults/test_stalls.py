@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, claim_ports, wait_for
 from integration.helpers import stalls
 from integration.helpers.relayed_mode import not_relayed
 from integration.kubernetes.clients import traffic
@@ -21,8 +21,8 @@ from integration.tools.dev import Dev
 
 SILENCE_S_MAX = 15
 """The promise to clients: they get an answer or a close within this time."""
-FAULT_S = 25
-"""A fault lasts longer than that, so that its end cannot be what keeps the promise."""
+FAULT_S = 20
+"""A fault lasts at least so long, so that its end cannot be what keeps the promise."""
 WRONG_CAUSES = {"clock", "time", "partition", "no_majority", "cut_off"}
 NODES = 5
 MQTT_OFFSET = 10
@@ -67,7 +67,7 @@ class Five:
 
     def status(self, number: int) -> dict:
         url = f"http://{HOST}:{self.dev.base + 999 + number}/status?queues=0"
-        with urllib.request.urlopen(url, timeout=SILENCE_S_MAX) as answer:
+        with urllib.request.urlopen(url, timeout=ANSWER_S_MAX) as answer:
             return json.load(answer)
 
     def alarms(self, number: int) -> set[str]:
@@ -91,7 +91,7 @@ class Five:
         begun_s, others = time.monotonic(), [number for number in range(1, NODES + 1) if number != sick]
         seen: dict[int, set[str]] = {number: set() for number in others}
         named_s = 0.0
-        while time.monotonic() < begun_s + FAULT_S:
+        while time.monotonic() < begun_s + (FAULT_S if named_s else READY_S_MAX):
             for number in others:
                 seen[number] |= self.alarms(number)
             if not named_s and all(f"peer_{cause}" in seen[number] for number in others):
@@ -115,9 +115,10 @@ def five(tmp_path: Path) -> Iterator[Five]:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+@pytest.mark.alone
 @pytest.mark.parametrize("way", ["throttled", "frozen and stopped"])
 def test_no_client_waits_for_a_stalled_disk_or_a_starved_node(five: Five, way: str) -> None:
+    """On a machine that starves all nodes and clients, no node is the sick one, and the promise cannot hold."""
     first, second = five.dev.pid("n1"), five.dev.pid("n2")
     if way == "throttled":
         stall, hunger = stalls.throttled_disk(first, five.disk, 10), stalls.throttled_processor(second, 10)

@@ -3,10 +3,8 @@
 from pathlib import Path
 from typing import Any
 
-from integration.harness import Cluster, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, wait_for
 from integration.helpers.failover_scenario import confirming, connect, send
-
-ARRIVED_S_MAX = 30
 
 
 def read(connection: Any, acked_below: int, **arguments: Any) -> list[tuple[int, int]]:
@@ -24,7 +22,7 @@ def read(connection: Any, acked_below: int, **arguments: Any) -> list[tuple[int,
 
 
 def expect(got: list[tuple[int, int]], offsets: range) -> None:
-    wait_for(lambda: len(got) >= len(offsets), ARRIVED_S_MAX)
+    wait_for(lambda: len(got) >= len(offsets), ANSWER_S_MAX)
     assert got == [(offset, offset) for offset in offsets]
 
 

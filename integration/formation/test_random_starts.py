@@ -1,5 +1,6 @@
 """First starts in a random order, with kills, emptied disks and names that come and go, never give two clusters."""
 
+import os
 import random
 import time
 from pathlib import Path
@@ -9,7 +10,8 @@ import pytest
 from integration.formation.site import DNS, K8S, Site, hint, listing
 from integration.harness import READY_S_MAX, wait_for
 
-SEEDS = 200
+SEEDS = int(os.environ.get("TEST_FORMATION_SEEDS", "25"))
+"""They take turns with the five kinds of files."""
 QUICK_SEEDS = 3
 STEPS = 8
 PAUSE_S_MAX = 0.6

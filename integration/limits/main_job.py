@@ -32,7 +32,7 @@ class MainJob(Run):
     async def _disturb(self) -> None:
         for publisher in self._publishers:
             publisher.silent_s = SCENE_S_MAX  # it stays connected while it is blocked
-        await self._wait(lambda: self.history.consumed >= RATE, SCENE_S_MAX, "first messages were consumed")
+        await self._wait(lambda: self.history.consumed >= RATE, "consumed")
         scene = asyncio.create_task(asyncio.to_thread(self._scene))
         while not (await asyncio.wait([scene], timeout=SAMPLE_S))[0]:
             self.peak_load = max(self.peak_load, os.getloadavg()[0])

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import ClassVar
 
-from integration.harness import Node
+from integration.harness import ANSWER_S_MAX, Node
 from integration.helpers.raw_client import (
     BODY,
     CONTENT,
@@ -33,7 +33,6 @@ from integration.helpers.raw_client import (
 from integration.helpers.raw_stream import OK, RawStream
 from tests.protocols.stream import frames
 
-ANSWER_S_MAX = 30.0
 PAUSE_S = 0.2
 """Between two attempts, and between two rounds of a client that never ends by itself."""
 SIDE_BY_SIDE = 100

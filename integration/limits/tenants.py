@@ -8,13 +8,12 @@ from typing import Any
 import pika
 
 from cluster.cluster_time import TICK_MS
-from integration.harness import Node
+from integration.harness import READY_S_MAX, Node
 from integration.helpers.raw_client import Raw, publish
 
 BURST_MS = 250 + TICK_MS
 """A leader stamps an entry with the time of its last turn, which may be a tick old."""
 BATCH = 1_000
-WAIT_S_MAX = 60
 
 
 @contextmanager
@@ -31,7 +30,7 @@ def flood(
     node: Node, queue: str, batches: Iterable[tuple[pika.BasicProperties, int]], body: bytes = b"job"
 ) -> None:
     """Publish so many messages with each of the properties, and wait until they are in the queue."""
-    with Raw(node, WAIT_S_MAX).open() as client:  # pika would need a minute for a large flood
+    with Raw(node, READY_S_MAX).open() as client:  # pika would need a minute for a large flood
         for properties, count in batches:
             header = pika.frame.Header(1, len(body), properties).marshal()
             message = publish(1, queue) + header + pika.frame.Body(1, body).marshal()
@@ -49,7 +48,7 @@ class Worker:
         self.times: list[float] = []
         self._channel = channel
         channel.basic_qos(prefetch_count=prefetch)
-        self._deliveries = channel.consume(queue, inactivity_timeout=WAIT_S_MAX)
+        self._deliveries = channel.consume(queue, inactivity_timeout=READY_S_MAX)
 
     def work(self, count: int = 1) -> None:
         for _ in range(count):

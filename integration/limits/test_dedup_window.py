@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_client import BODY, CONTENT, frame, method, short
 from integration.limits.many_messages import BURST, QUEUE, fill
 
@@ -44,7 +44,6 @@ def _ids_bytes(node: Node) -> float:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_a_thousand_idle_queues_give_the_memory_of_their_ids_back(tmp_path: Path) -> None:
     """They keep no messages, and share no ids as those of a fanout would. A node trims its heap every two minutes."""
     names, count = [f"idle-{number}" for number in range(1000)], 1000 * BURST
@@ -60,13 +59,15 @@ def test_a_thousand_idle_queues_give_the_memory_of_their_ids_back(tmp_path: Path
         nodes[0].api("POST", "definitions", {"queues": queues})
         empty = [node.rss_bytes() for node in nodes]
         fill(nodes[0], lambda number: with_id(number, names[number // BURST]), count)
-        assert wait_for(lambda: min(map(_ids_bytes, nodes)) >= 18 * count, 60, every_s=1)
+        assert wait_for(lambda: min(map(_ids_bytes, nodes)) >= 18 * count, READY_S_MAX, every_s=1)
         full = {node.pid: node.rss_bytes() for node in nodes}
         print("counted:", [*map(_ids_bytes, nodes)], "resident:", empty, "and then", [*full.values()])
-        set_window("45s")
-        assert wait_for(lambda: not any(map(_ids_bytes, nodes)), 120, every_s=3)
+        set_window("15s")
+        assert wait_for(lambda: not any(map(_ids_bytes, nodes)), READY_S_MAX, every_s=3)
         is_freed = wait_for(
-            lambda: all(node.rss_bytes() < full[node.pid] - 12 * count for node in nodes), 130, every_s=1
+            lambda: all(node.rss_bytes() < full[node.pid] - 12 * count for node in nodes),
+            120 + READY_S_MAX,
+            every_s=1,
         )
         print("resident at the end:", [node.rss_bytes() for node in nodes])
         assert is_freed

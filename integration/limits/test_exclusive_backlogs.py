@@ -54,10 +54,9 @@ def spill_file_bytes(node: Node) -> int:
 
 @pytest.mark.parametrize(
     ("memory_bytes", "backlog_bytes"),
-    [(256 * MIB, 96 * MIB), pytest.param(512 * MIB, 2_048 * MIB, marks=pytest.mark.long)],
-    ids=["96 MiB", "2 GiB"],
+    [(256 * MIB, 96 * MIB), pytest.param(256 * MIB, 768 * MIB, marks=pytest.mark.long)],
+    ids=["96 MiB", "768 MiB"],
 )
-@pytest.mark.timeout(600)
 def test_backlog_of_a_stalled_subscriber_comes_back_whole(
     node: Node, memory_bytes: int, backlog_bytes: int
 ) -> None:

@@ -17,7 +17,7 @@ KEY = "header:tenant"
 PREFETCH = 10
 FLOOD = 200_000
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:BlockingConnection")]
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection")
 
 
 @pytest.fixture

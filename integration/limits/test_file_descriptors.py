@@ -9,7 +9,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import HOST, Cluster, claim_ports, wait_for
+from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
 from node.net.tls.ca import CertificateAuthority
 
 LIMIT = 256
@@ -31,7 +31,7 @@ def test_probes_store_and_clients_inside_go_on_in_a_crowd(tmp_path: Path) -> Non
             for port in (amqps, node.amqp, https, node.http, metrics):
                 for _ in range(LIMIT * 3 // 4):
                     crowd.enter_context(socket.create_connection((HOST, port), timeout=30))
-            assert wait_for(lambda: "only the node's reserve is left" in node.log(), 30)
+            assert wait_for(lambda: "only the node's reserve is left" in node.log(), READY_S_MAX)
             for url in (f"{node.http}/health/live", f"{metrics}/metrics"):
                 with urllib.request.urlopen(f"http://{HOST}:{url}", timeout=30) as answer:
                     assert answer.status == 200

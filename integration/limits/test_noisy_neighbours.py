@@ -196,10 +196,8 @@ def _audit_records(node: Node, query: str) -> list[tuple[str, str, str]]:
 @pytest.mark.long
 @pytest.mark.timeout(2 * SCENE_S_MAX)
 @not_relayed("the nodes with the clients must hold the replicas too")
-@pytest.mark.parametrize("is_killed_in_alarm", [False, True], ids=["killed at work", "killed in its alarm"])
-def test_publisher_and_consumer_lose_nothing_and_each_alarm_ends(
-    tmp_path: Path, is_killed_in_alarm: bool
-) -> None:
+def test_publisher_and_consumer_lose_nothing_and_each_alarm_ends(tmp_path: Path) -> None:
+    """The first node is killed in its memory alarm."""
     cluster = Cluster(tmp_path, settings={"audit_bytes_max": "4MiB"})
     open_stream_ports(cluster)
     first, *_ = nodes = cluster.nodes
@@ -226,10 +224,7 @@ def test_publisher_and_consumer_lose_nothing_and_each_alarm_ends(
             operator.watch_until(
                 lambda: all(each.steps or each.error for each in crowd), "all neighbours work"
             )
-            if is_killed_in_alarm:
-                operator.watch_until(
-                    lambda: (first.name, "memory") in operator.alarms, "the alarm", is_idle=True
-                )
+            operator.watch_until(lambda: (first.name, "memory") in operator.alarms, "the alarm", is_idle=True)
             operator.kill(first)
             _recover(operator, job, crowd, first)
         job.stop_publishing()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.limits.many_messages import capped
 
 LIMIT_BYTES = 200 << 20
@@ -25,7 +25,7 @@ def test_start_after_a_person_has_killed_one_does_not_swap(tmp_path: Path) -> No
         assert peer.stop() == node.stop() == 0
         node.start()
         note = node.home / "data" / "warren.memory"
-        assert wait_for(lambda: '"start_bytes": 0' not in note.read_text(), 60)
+        assert wait_for(lambda: '"start_bytes": 0' not in note.read_text(), READY_S_MAX)
         node.kill()
         node.start()
         peer.start()
@@ -48,5 +48,7 @@ def test_start_that_does_not_fit_says_how_it_knows(tmp_path: Path, has_note: boo
             (node.home / "data" / "warren.memory").unlink()
         node.program = capped(LIMIT_BYTES)
         cluster.restart(node)
-        assert wait_for(lambda: f"{SHORT}: it has 200 MiB, and {evidence}" in node.log(), 60), node.log()
+        assert wait_for(lambda: f"{SHORT}: it has 200 MiB, and {evidence}" in node.log(), READY_S_MAX), (
+            node.log()
+        )
         assert _has_swap_file(node)

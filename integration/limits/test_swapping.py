@@ -9,7 +9,7 @@ import pytest
 
 from integration import fork_server
 from integration.cgroups.container import contained
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.limits.many_messages import QUEUE, Limit, fill, numbered, under_rlimit
 from integration.limits.tenants import channel_at
 
@@ -59,7 +59,7 @@ def _alarms(node: Node) -> dict[str, str]:
 
 def _as_operator(node: Node, *arguments: str) -> str:
     """Unlike guest's, this user's password takes memory to check."""
-    done = fork_server.run([*arguments, "--url", f"http://operator:operator@{HOST}:{node.http}"], 120)
+    done = fork_server.run([*arguments, "--url", f"http://operator:operator@{HOST}:{node.http}"], READY_S_MAX)
     assert done.returncode == 0 or arguments == ("status",), done.stdout + done.stderr
     return done.stdout
 
@@ -79,19 +79,21 @@ def _recover(directory: Path, nodes: int, limit: Limit, excess: Excess = DELETED
         stack.callback(cluster.close)  # before their containers go
         for node in cluster.nodes:
             node.start()
-        cluster.wait_ready(timeout_s=240)
+        cluster.wait_ready(timeout_s=2 * READY_S_MAX)
         for node in cluster.nodes:
-            assert wait_for(lambda node=node: "swapped out" in _alarms(node).get("memory", ""), 60), (
-                node.log()
-            )
-        assert wait_for(lambda: excess.holder in _as_operator(last, "status").partition("held by")[2], 120, 1)
+            assert wait_for(
+                lambda node=node: "swapped out" in _alarms(node).get("memory", ""), READY_S_MAX
+            ), node.log()
+        assert wait_for(
+            lambda: excess.holder in _as_operator(last, "status").partition("held by")[2], READY_S_MAX, 1
+        )
 
         excess.free(last)
 
-        assert wait_for(lambda: not any(map(_alarms, cluster.nodes)), 180, 0.5), _alarms(first)
+        assert wait_for(lambda: not any(map(_alarms, cluster.nodes)), READY_S_MAX, 0.5), _alarms(first)
         _publish(last, [b"new"])
         for node in cluster.nodes:
-            assert wait_for(lambda node=node: cluster.counts("kept", node) == (len(KEPT) + 1, 0), 30)
+            assert wait_for(lambda node=node: cluster.counts("kept", node) == (len(KEPT) + 1, 0), READY_S_MAX)
             assert "out of memory" not in node.log() and "replicas_differ" not in node.log()
         with channel_at(first) as channel:
             assert [channel.basic_get("kept", auto_ack=True)[2] for _ in KEPT] == KEPT
@@ -104,23 +106,20 @@ def _publish(node: Node, bodies: list[bytes]) -> None:
             channel.basic_publish("", "kept", body)
 
 
-@pytest.mark.timeout(300)
 def test_operator_deletes_the_queues_that_do_not_fit(tmp_path: Path) -> None:
     _recover(tmp_path, 1, under_rlimit)
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     ("nodes", "limit"),
-    [(1, under_rlimit), (3, under_rlimit), pytest.param(1, contained, marks=pytest.mark.cgroup_v2)],
+    [(3, under_rlimit), pytest.param(1, contained, marks=pytest.mark.cgroup_v2)],
 )
 def test_all_nodes_recover_under_each_limit(tmp_path: Path, nodes: int, limit: Limit) -> None:
     _recover(tmp_path, nodes, limit)
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("excess", [PURGED, UNDONE], ids=["purge", "policy"])
 def test_operator_frees_the_ids_of_a_backlog_that_do_not_fit(tmp_path: Path, excess: Excess) -> None:
     _recover(tmp_path, 1, under_rlimit, excess)

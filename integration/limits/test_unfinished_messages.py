@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bench.clusters import private_bytes
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_client import BODY, Raw, content, frame, method, publish, short
 
 MIB = 1 << 20
@@ -19,8 +19,6 @@ GROWTH_BYTES_MAX = 128 * MIB
 MESSAGE_BYTES = 16 * MIB
 ATTACKERS = 12
 READERS = 20
-TIMEOUT_S = 40.0
-"""Two checks for stalled clients, and the message itself, on a busy machine."""
 QUEUE = "memory"
 BROADCAST = "amq.fanout"
 
@@ -61,7 +59,7 @@ def _confirm_s(client: Raw, message: bytes) -> float:
 
 
 def _publisher(node: Node) -> Raw:
-    client = Raw(node, TIMEOUT_S).open()
+    client = Raw(node, READY_S_MAX).open()
     client.send(method(1, 50, 10, b"\0\0" + short(QUEUE) + b"\x02" + bytes(4)))  # queue.declare, durable
     client.wait(50, 11)
     client.send(method(1, 85, 10, b"\0"))  # confirm.select
@@ -83,7 +81,7 @@ def test_unfinished_messages_leave_memory_for_others(node: Node, stack: contextl
     before = private_bytes(node.pid)
     attackers = [stack.enter_context(_send_half(node)) for _ in range(ATTACKERS)]
     assert private_bytes(node.pid) - before < GROWTH_BYTES_MAX
-    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], TIMEOUT_S)
+    assert wait_for(lambda: [alarm["name"] for alarm in node.status()["alarms"]] == ["memory"], READY_S_MAX)
     took_s: list[float] = []
     waiting = threading.Thread(target=lambda: took_s.append(_confirm_s(large, _message(MESSAGE_BYTES))))
     waiting.start()
@@ -101,17 +99,17 @@ def test_unfinished_messages_leave_memory_for_others(node: Node, stack: contextl
 def test_memory_comes_back_when_clients_leave_amid_messages(node: Node) -> None:
     """Again and again, without the collector's help: the last leaves as much behind as the first."""
     _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, TIMEOUT_S)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, READY_S_MAX)
     before = private_bytes(node.pid)
     for _ in range(30):
         _send_half(node).socket.close()
-    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, TIMEOUT_S)
+    assert wait_for(lambda: node.metric("warren_unfinished_message_bytes") == 0, READY_S_MAX)
     assert private_bytes(node.pid) - before < 3 * MESSAGE_BYTES
 
 
 def _listener(node: Node) -> Raw:
     """A client with an exclusive queue that gets every broadcast."""
-    client = Raw(node, TIMEOUT_S).open()
+    client = Raw(node, READY_S_MAX).open()
     client.send(method(1, 50, 10, b"\0\0" + short("") + b"\x04" + bytes(4)))  # queue.declare, exclusive
     client.wait(50, 11)
     client.send(
@@ -133,7 +131,7 @@ def test_clients_that_do_not_read_are_cut_off(node: Node, stack: contextlib.Exit
     before = private_bytes(node.pid)
     broadcast = method(1, 60, 40, b"\0\0" + short(BROADCAST) + short("") + b"\0")
     _confirm_s(publisher, _message(MESSAGE_BYTES, broadcast))
-    worst, deadline = 0, time.monotonic() + TIMEOUT_S
+    worst, deadline = 0, time.monotonic() + READY_S_MAX
     while "is cut off" not in node.log():
         assert time.monotonic() < deadline
         worst = max(worst, private_bytes(node.pid) - before)

@@ -16,7 +16,7 @@ from integration.power import moments
 from integration.power.disks import Disk
 from integration.power.rack import Rack
 
-pytestmark = [pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"), pytest.mark.timeout(900)]
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 SEED = os.environ.get("TEST_POWER_SEED", "1")
 CUTS = int(os.environ.get("TEST_POWER_CUTS", "6"))

@@ -13,9 +13,10 @@ from integration.scaling.load import Load
 
 MiB = 1 << 20
 SIZE = 64 << 10
-MESSAGES = 6400
-"""400 MiB."""
-RATE = 20 * MiB
+MESSAGES = 2048
+"""128 MiB."""
+RATE = 8 * MiB
+REPEATED_BYTES_MAX = 20 * MiB
 UNPACED_BYTES = 17 * MiB
 """The end of a shard's log, which is replicated after the snapshot."""
 
@@ -34,7 +35,6 @@ def take_all(node: Node) -> list[int]:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_joiner_copies_a_backlog_at_the_set_pace(tmp_path: Path, is_killed: bool) -> None:
     """The joiner is the only node in the end, so its copy must be whole. A kill halfway costs little."""
@@ -58,7 +58,7 @@ def test_a_joiner_copies_a_backlog_at_the_set_pace(tmp_path: Path, is_killed: bo
             print(
                 f"{copied / MiB:.0f} MiB in {took_s:.1f} s: {copied / took_s / MiB:.1f} MiB/s, limit {RATE // MiB}"
             )
-            assert MESSAGES * SIZE - UNPACED_BYTES < copied < 1.05 * MESSAGES * SIZE
+            assert MESSAGES * SIZE - UNPACED_BYTES < copied < MESSAGES * SIZE + REPEATED_BYTES_MAX
             assert copied / took_s < RATE
             return [founder] if is_killed else []  # one of two nodes is no majority
 

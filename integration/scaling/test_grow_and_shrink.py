@@ -90,8 +90,13 @@ def test_one_node_grows_and_is_drained(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("victim", [None, a_moving_node, the_metadata_leader, a_shard_leader])
-def test_one_three_five_nine_three(tmp_path: Path, victim: Victim | None) -> None:
+def test_one_three_five_nine_three(tmp_path: Path) -> None:
     with Cluster(tmp_path, 1) as cluster:
-        asyncio.run(resize(cluster, (3, 5, 9, 3), victim))
+        asyncio.run(resize(cluster, (3, 5, 9, 3), None))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("victim", [a_moving_node, the_metadata_leader, a_shard_leader])
+def test_a_node_is_killed_in_each_step(tmp_path: Path, victim: Victim) -> None:
+    with Cluster(tmp_path, 1, {"shards": 4}) as cluster:
+        asyncio.run(resize(cluster, (3, 5, 3), victim))

@@ -220,7 +220,7 @@ def test_publishers_that_close_at_once_lose_nothing_and_leave_no_socket(
             for _ in range(3):
                 driver.publish(Message(queue, bytes(1000)), is_confirmed=True)
             client.sendall(driver.data_to_send())
-    wait_for(lambda: ready_count(node, queue) == 3 * clients, 10)
+    wait_for(lambda: ready_count(node, queue) == 3 * clients, READY_S_MAX)
     assert ready_count(node, queue) == 3 * clients
     assert wait_for(lambda: sum(len(sockets_of(pid)) for pid in pids) <= sockets, READY_S_MAX)
 
@@ -284,7 +284,6 @@ class _WantsHeartbeats(queue_drivers.Stomp):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(180)
 @pytest.mark.parametrize("cause", ["limit", "alarm"])
 def test_a_blocked_publisher_behind_a_tunnel_is_held_back_and_can_leave(tmp_path: Path, cause: str) -> None:
     """The node learns that it has gone when a heartbeat fails."""

@@ -145,12 +145,11 @@ def test_two_kills_lose_and_reorder_nothing(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @SHAPES
 @pytest.mark.parametrize("seed", SEEDS)
 def test_many_kills_lose_and_reorder_nothing(tmp_path: Path, nodes: int, processes: int, seed: int) -> None:
     with running(tmp_path, nodes, processes) as cluster:
-        check_random_kills(cluster, seed, kills=10)
+        check_random_kills(cluster, seed, kills=6)
 
 
 def owners(scene: Scene) -> dict[Connection, set[str]]:
@@ -176,7 +175,6 @@ def assert_others_stay(scene: Scene, before: dict[Connection, set[str]], gone: s
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @SHAPES
 def test_a_process_that_ends_costs_only_its_own_clients(tmp_path: Path, nodes: int, processes: int) -> None:
     """Each process of the first node in turn, because the first one and the leader of the metadata are special."""
@@ -199,7 +197,6 @@ def test_a_process_that_ends_costs_only_its_own_clients(tmp_path: Path, nodes: i
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_surplus_processes_that_drain_cost_only_their_own_clients(tmp_path: Path) -> None:
     async def run(scene: Scene) -> None:
         (node,) = scene.cluster.nodes

@@ -6,7 +6,6 @@ import re
 import signal
 import socket
 import subprocess
-import sys
 import time
 import urllib.request
 from collections.abc import Iterator
@@ -16,11 +15,11 @@ from pathlib import Path
 import pytest
 
 from cluster.timeouts import SESSION_GRACE_MS
+from integration.backup.commands import succeed, warren
 from integration.harness import (
     END_S_MAX,
     HOST,
     IS_RELAYED,
-    PROGRAM,
     READY_S_MAX,
     SECRET,
     Cluster,
@@ -80,8 +79,7 @@ def assert_filled(node: Node) -> None:
 
 
 def serve(node: Node, *flags: str) -> subprocess.CompletedProcess[str]:
-    line = [sys.executable, "-P", *PROGRAM, "serve", "--config", str(node.file), *flags]
-    return subprocess.run(line, capture_output=True, text=True, timeout=READY_S_MAX)
+    return warren("serve", "--config", node.file, *flags)
 
 
 @pytest.fixture
@@ -223,7 +221,6 @@ def test_a_host_is_killed_under_load(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_the_number_changes_in_rolling_restarts_under_load(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, settings(1)) as cluster:
 
@@ -307,8 +304,7 @@ def test_a_backup_is_restored_into_a_node_with_another_number(tmp_path: Path) ->
         assert done.returncode == 0, done.stderr
     cluster = Cluster(tmp_path / "new", 1, settings(3))
     (node,) = cluster.nodes
-    line = [sys.executable, "-P", *PROGRAM, "restore", str(tmp_path / "backups"), "--config", str(node.file)]
-    subprocess.run(line, check=True, timeout=READY_S_MAX)
+    succeed("restore", tmp_path / "backups", "--config", node.file)
     with cluster:
         assert_filled(node)
 

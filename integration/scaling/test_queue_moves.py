@@ -3,8 +3,6 @@
 import asyncio
 from pathlib import Path
 
-import pytest
-
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.scaling.load import Load
@@ -14,7 +12,6 @@ SPREAD_S_MAX = 180
 """On a busy machine, a move may be aborted, and is tried again after its backoff."""
 
 
-@pytest.mark.timeout(400)
 @not_relayed("it needs the real planner to add shards")
 def test_queues_under_traffic_spread_over_the_new_shards(tmp_path: Path) -> None:
     with Cluster(tmp_path, 3, {"shards": 1}) as cluster:

@@ -22,7 +22,6 @@ from node.protocols.amqp091.wire.methods import BasicAck, BasicPublish, frame, m
 pytestmark = [
     pytest.mark.long,
     pytest.mark.alone,
-    pytest.mark.timeout(300),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
 

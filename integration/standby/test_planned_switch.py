@@ -11,7 +11,7 @@ from integration.harness import READY_S_MAX, wait_for
 from integration.standby.clients import Ledger, amqplib, celery, longest_pause_s, mqtt
 from integration.standby.sites import two_sites
 
-pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 
 LOAD_S = 3.0
 """Before each switch."""

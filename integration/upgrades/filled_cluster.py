@@ -19,7 +19,7 @@ from integration.upgrades.rolling import check_upgraded, old_cluster, store
 
 SHOVEL = {"src-uri": "amqp://", "src-queue": "kept", "dest-uri": "amqp://", "dest-queue": "elsewhere"}
 """Releases up to 0.4.0 store it without effect. It must not start by itself."""
-PARTS = (released_records, released_task_queues, released_ids, released_letters)
+PARTS = (released_records, released_task_queues, released_ids)
 
 
 def cluster_of(release: str, directory: Path) -> Cluster:
@@ -34,7 +34,7 @@ def filled(cluster: Cluster, release: str) -> Iterator[None]:
     """Leave all that the release can store. Some clients stay connected meanwhile."""
     first = cluster.nodes[0]
     store(first)
-    for part in PARTS:
+    for part in (*PARTS, released_letters):
         if release not in part.RELEASES_WITHOUT:
             part.leave(first, 0)
     with contextlib.ExitStack() as stack:
@@ -53,10 +53,12 @@ def link_states(node: Node) -> list[str]:
 
 def check(cluster: Cluster, release: str) -> None:
     first, _, third = cluster.nodes
+    if release not in released_letters.RELEASES_WITHOUT:
+        released_letters.check(third, 1)
     has_links = release not in released_streams.RELEASES_WITHOUT
     states = ["paused", "running", "running"] if has_links else [] if release == "0.1.0" else ["paused"]
     assert wait_for(lambda: link_states(first) == states, READY_S_MAX)
-    for part in PARTS:  # first, because the dead letters that wait raise an alarm
+    for part in PARTS:
         if release not in part.RELEASES_WITHOUT:
             part.check(third, 1)
     check_upgraded(cluster)

@@ -41,7 +41,7 @@ class RollingUpgrade(nothing_lost.Run):
 
     async def _confirm_more(self) -> None:
         wanted = self.history.confirmed + STEP_MESSAGES
-        await self._wait(lambda: self.history.confirmed >= wanted, READY_S_MAX, "messages were confirmed")
+        await self._wait(lambda: self.history.confirmed >= wanted, "confirmed")
 
 
 def old_cluster[C: Cluster](cluster: C, release: str) -> C:

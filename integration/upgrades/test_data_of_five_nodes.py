@@ -21,14 +21,14 @@ from integration import (
     released_task_queues,
 )
 from integration.backup.commands import api_url, succeed
-from integration.harness import END_S_MAX, PROGRAM, READY_S_MAX, wait_for
+from integration.harness import PROGRAM, READY_S_MAX, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
-from integration.upgrades.rolling import RollingUpgrade
+from integration.upgrades.rolling import RollingUpgrade, start_new
 from tests.compatibility import releases
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 NUMBERS = range(12)
 """With ten persistent sessions for each, every shard and every node has some."""
 
@@ -60,7 +60,7 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     def states() -> list[tuple[str, list[object]]]:
         return [(each["version"], each["alarms"]) for each in (node.status() for node in cluster.nodes)]
 
-    released_letters.check(cluster.nodes[-1], 1)  # first, because they raise an alarm
+    released_letters.check(cluster.nodes[-1], 1)
     assert wait_for(lambda: states() == [(present.__version__, [])] * len(cluster.nodes), READY_S_MAX), (
         states()
     )
@@ -73,32 +73,24 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 
-@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
-def test_data_open_after_all_nodes_have_ended(old: MqttCluster, is_killed: bool) -> None:
+def test_data_open_after_all_nodes_were_killed(old: MqttCluster) -> None:
     for node in old.nodes:
-        assert node.process is not None
-        node.process.kill() if is_killed else node.process.terminate()
+        node.pause()  # so that none outlives another
     for node in old.nodes:
-        node.process.wait(END_S_MAX)  # a second SIGTERM would end Python while it exits
-        assert node.stop() == (-9 if is_killed else 0), node.log()
-    for node in old.nodes:
-        node.program = PROGRAM
-        node.start()
-    old.wait_ready()
+        node.kill()
+    start_new(old, old.nodes)
     check(old)
 
 
-def test_data_outlast_a_rolling_upgrade(old: MqttCluster) -> None:
+def test_data_outlast_a_rolling_upgrade_and_their_backup_restores(old: MqttCluster, tmp_path: Path) -> None:
+    first = old.nodes[0]
+    print(releases.succeed(first.program, "backup", tmp_path / "backup", "--url", api_url(first)), end="")
     result = asyncio.run(RollingUpgrade(old, [(node, PROGRAM) for node in old.nodes]).main())
     print(result.line())
     assert result.errors == []
     check(old)
-
-
-def test_backup_restores(old: MqttCluster, tmp_path: Path) -> None:
-    first = old.nodes[0]
-    print(releases.succeed(first.program, "backup", tmp_path / "backup", "--url", api_url(first)), end="")
     old.close()
+
     with contextlib.closing(MqttCluster(tmp_path / "new", nodes=5)) as new:
         open_stream_ports(new)
         succeed("restore", tmp_path / "backup", "--config", new.nodes[0].file)

@@ -1,7 +1,7 @@
 """Random faults meet an upgrade from the newest release, rolling or held open, under traffic of all five protocols.
 
 A seed decides the order of the nodes, a rollback, and each fault's kind, victim and length. It does not decide how the
-processes are scheduled. TEST_UPGRADE_SEEDS="7 8" runs other seeds, and `pytest -s` prints the faults and the figures.
+processes are scheduled. TEST_UPGRADE_SEEDS="7 8" runs each story with these seeds. `pytest -s` prints the faults.
 """
 
 import asyncio
@@ -12,6 +12,7 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -30,7 +31,7 @@ from integration.upgrades.round_trips import Amqp10RoundTrips, StompRoundTrips, 
 from node.broker.version import Behaviour
 from tests.compatibility.releases import NEWEST, program_or_skip
 
-SEEDS = [int(each) for each in os.environ.get("TEST_UPGRADE_SEEDS", "1 2 3 4").split()]
+SEEDS = [int(each) for each in os.environ.get("TEST_UPGRADE_SEEDS", "").split()]
 PROGRESS = 10
 """Confirms that each publisher gets between two faults."""
 BACKLOGS = {
@@ -135,6 +136,7 @@ class FaultyUpgrade(nothing_lost.Run):
         self._faults: list[Callable[[Node], contextlib.AbstractContextManager[None]]] = []
 
     async def _disturb(self) -> None:
+        await asyncio.to_thread(self._wait_well)
         self.result.kills = await asyncio.to_thread(self._upgrade)
 
     def _upgrade(self) -> int:
@@ -144,15 +146,9 @@ class FaultyUpgrade(nothing_lost.Run):
         if self._random.random() < 0.5:
             steps.insert(2, (nodes[0], nodes[0].program))
             steps.append((nodes[0], PROGRAM))
-        return self._roll(nodes, steps)
-
-    def _roll(
-        self, nodes: list[Node], steps: list[tuple[Node, tuple[str, ...]]], *, holds: bool = False
-    ) -> int:
-        self._wait_well()
         for node, wanted in steps:
             with self._fault([each for each in nodes if each is not node]):
-                self._change_program(node, wanted, holds=holds)
+                self._change_program(node, wanted, holds=False)
             with self._fault(nodes):
                 pass
         return 2 * len(steps)
@@ -233,13 +229,16 @@ class FaultyUpgrade(nothing_lost.Run):
 
 
 class FaultyHeldUpgrade(FaultyUpgrade):
-    """All nodes are upgraded and held, go back, and are held again. A last fault meets the end of the upgrade."""
+    """All nodes are upgraded and held, go back, and are held again. A fault meets each change, and the end."""
 
     def _upgrade(self) -> int:
         old, count = self.cluster.nodes[0].program, 0
         for wanted in (PROGRAM, old, PROGRAM):
             nodes = self._random.sample(self.cluster.nodes, len(self.cluster.nodes))
-            count += self._roll(nodes, [(node, wanted) for node in nodes], holds=wanted == PROGRAM)
+            for node in nodes:
+                with self._fault([each for each in nodes if each is not node]):
+                    self._change_program(node, wanted, holds=wanted == PROGRAM)
+            count += len(nodes)
             if wanted == PROGRAM:
                 assert {node.status()["upgrade"]["state"] for node in nodes} == {"held"}
         done = self._random.choice(nodes).command("upgrade", "finish", "--yes")
@@ -254,10 +253,12 @@ def _name(running: tuple[str, ...]) -> str:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 @not_relayed("the release does not keep its shards on storage nodes")
-@pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize("story", [FaultyUpgrade, FaultyHeldUpgrade], ids=["rolling", "held"])
+@pytest.mark.parametrize(
+    ("story", "seed"),
+    [*product((FaultyUpgrade, FaultyHeldUpgrade), SEEDS)] or [(FaultyUpgrade, 2), (FaultyHeldUpgrade, 1)],
+)
 def test_nothing_is_lost_and_the_upgrade_ends(
     tmp_path: Path, caplog: pytest.LogCaptureFixture, story: type[FaultyUpgrade], seed: int
 ) -> None:

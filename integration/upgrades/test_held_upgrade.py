@@ -20,7 +20,7 @@ from node.broker import version
 from node.management.view.upgrade import CURES
 from tests.compatibility.releases import NEWEST, program_or_skip, succeed
 
-pytestmark = [pytest.mark.timeout(600), not_relayed("the release does not keep its shards on storage nodes")]
+pytestmark = not_relayed("the release does not keep its shards on storage nodes")
 
 
 def switch(cluster: Cluster, nodes: Iterable[Node], wanted: tuple[str, ...], *, holds: bool = True) -> None:

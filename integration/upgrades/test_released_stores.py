@@ -16,9 +16,12 @@ from integration.harness import IS_RELAYED, SECRET
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.released_stores import LIVES, SETTINGS, STORES, check, unpack
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import NEWEST, RELEASES
+from tests.sweeps import sweep
 
 ARCHIVES = sorted(STORES.glob("*.tar.xz"))
+SAMPLE = [each for each in ARCHIVES if "killed" in each.name or each.name.startswith(NEWEST)]
+"""A killed node has also been stopped once, so its store has rows in LMDB as well as a journal."""
 
 
 def test_each_release_has_left_both_stores() -> None:
@@ -26,7 +29,9 @@ def test_each_release_has_left_both_stores() -> None:
     assert wanted <= {archive.name for archive in ARCHIVES}
 
 
-@pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name.removesuffix(".tar.xz"))
+@pytest.mark.parametrize(
+    "archive", sweep(ARCHIVES, sample=SAMPLE), ids=lambda archive: archive.name.removesuffix(".tar.xz")
+)
 def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
     secret = {"cluster_secret": SECRET} if IS_RELAYED else {}  # storage nodes join, and copy the shards
     cluster = MqttCluster(tmp_path, SETTINGS | secret, nodes=1)
@@ -34,6 +39,8 @@ def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
     (node,) = cluster.nodes
     unpack(archive, node.home)
     with cluster:
+        if not archive.name.startswith(released_letters.RELEASES_WITHOUT):
+            released_letters.check(node, LIVES)
         check(node)
         if not archive.name.startswith(released_mqtt.RELEASES_WITHOUT):
             released_mqtt.check(cluster.mqtt_ports, range(LIVES))
@@ -45,5 +52,3 @@ def test_store_of_a_release_opens_intact(tmp_path: Path, archive: Path) -> None:
             released_task_queues.check(node, LIVES)
         if not archive.name.startswith(released_ids.RELEASES_WITHOUT):
             released_ids.check(node, LIVES)
-        if not archive.name.startswith(released_letters.RELEASES_WITHOUT):
-            released_letters.check(node, LIVES)

@@ -47,7 +47,6 @@ async def run(cluster: Cluster) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_an_upgraded_cluster_grows_and_shrinks(tmp_path: Path) -> None:
     old = program_or_skip(NEWEST)
     cluster = Cluster(tmp_path)
@@ -65,7 +64,6 @@ def copies_per_shard(cluster: Cluster) -> float:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("release", ["0.1.0", "0.3.0"])
 def test_five_upgraded_nodes_shed_their_surplus_copies(tmp_path: Path, release: str) -> None:
     """In these releases the members are fixed, and each has every shard. The first copies go while a node is away."""

@@ -12,7 +12,7 @@ from integration.upgrades.standby_steps import await_copy_of_now, publish
 from node.broker.version import NEWEST as NEWEST_BEHAVIOUR
 from tests.compatibility.releases import NEWEST, program_or_skip
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 
 
 def upgrade(nodes: Iterable[Node]) -> None:

@@ -14,14 +14,16 @@ from integration.upgrades.rolling import KEPT, RollingUpgrade, old_cluster, star
 from node.broker import version
 from tests.compatibility.releases import NEWEST, RELEASES
 
-pytestmark = [pytest.mark.timeout(300), not_relayed("the release does not keep its shards on storage nodes")]
+pytestmark = not_relayed("the release does not keep its shards on storage nodes")
 BEFORE_FLOOR = list(RELEASES)[-2]
 QUICK = (BEFORE_FLOOR, "killed")
 STOPS = [
     pytest.param(release, end, marks=() if (release, end) == QUICK else pytest.mark.long)
     for release in RELEASES
     for end in ("stopped", "killed")
+    if end == "killed" or release in (BEFORE_FLOOR, NEWEST)
 ]
+"""test_released_stores.py opens what each release leaves after a clean stop."""
 
 
 def is_told_of_older_release(node: Node) -> bool:
