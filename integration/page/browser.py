@@ -5,15 +5,18 @@ import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
 from integration.harness import HOST, Node
 
 PAGE = Path(__file__).parents[2] / "page"
-CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
+CHROMIUM = shutil.which("chromium-headless-shell")
+"""It draws no window around a page, and so needs about half the processor time of the whole browser."""
 WITHOUT_NETLINK = (sys.executable, str(Path(__file__).with_name("without_netlink.py")))
 CONTROL = "control "
 """Starts a line of output in which a scenario requests a command."""
@@ -23,14 +26,14 @@ FAILURE = re.compile(r"^not ok \d+ - (.*)\n(?:  .*\n)*?  error: (.*(?:\n    .*)*
 ERROR_SIZE_MAX = 300
 
 needs_browser = pytest.mark.skipif(
-    CHROMIUM is None or shutil.which("npm") is None, reason="there is no Chromium, or no npm"
+    CHROMIUM is None or shutil.which("npm") is None, reason="there is no chromium-headless-shell, or no npm"
 )
 
 
 def run_scenario(
     scenario: str, node: Node, commands: Mapping[str, Callable[[], object]] | None = None, **variables: str
 ) -> None:
-    """Run page/browser/SCENARIO.test.ts against a node. Raises AssertionError with a summary and its output.
+    """Run page/browser/SCENARIO.test.ts against a node. Prints its output, and fails with a summary.
 
     Args:
         commands: what the scenario can request with `control` of page/browser/harness.ts.
@@ -47,36 +50,35 @@ def run_scenario_at(
     **variables: str,
 ) -> None:
     """As `run_scenario`, for the page at any URL. `enter` stands before the command, to choose its namespaces."""
-    # Tests that run side by side must not write the files that the other one reads.
-    built = f"node_modules/.browser{os.environ.get('PYTEST_XDIST_WORKER', '')}"
-    subprocess.run(
-        ["npm", "run", "--silent", "build-scenarios", "--", f"--outdir={built}"], cwd=PAGE, check=True
-    )
     output: list[str] = []
-    with subprocess.Popen(
-        [
-            *enter,
-            "env",
-            f"--chdir={PAGE}",
-            *WITHOUT_NETLINK,
-            "node",
-            "--test-reporter=tap",
-            f"{built}/{scenario}.test.mjs",
-        ],
-        env={**os.environ, **variables, "PAGE": url, "CHROMIUM": str(CHROMIUM)},
-        stdin=subprocess.PIPE,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as process:
+    with (
+        _built(scenario) as script,
+        subprocess.Popen(
+            [*enter, "env", f"--chdir={PAGE}", *WITHOUT_NETLINK, "node", "--test-reporter=tap", script],
+            env={**os.environ, **variables, "PAGE": url, "CHROMIUM": str(CHROMIUM)},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+        ) as process,
+    ):
         try:
             _converse(process, commands, output)
         except BaseException:
             process.terminate()  # it may be waiting for a command that has failed
             raise
     if process.returncode != 0:
-        text = "".join(output)
-        raise AssertionError(f"{scenario}: {summarize(text)}\n{text}")
+        raise AssertionError(f"{scenario}: {summarize(''.join(output))}")
+
+
+@contextmanager
+def _built(scenario: str) -> Iterator[str]:
+    """Each run has a folder of its own, from which Node finds the page's packages."""
+    with TemporaryDirectory(prefix=".browser-", dir=PAGE / "node_modules") as folder:
+        subprocess.run(
+            ["npm", "run", "--silent", "build-scenarios", "--", f"--outdir={folder}"], cwd=PAGE, check=True
+        )
+        yield f"{folder}/{scenario}.test.mjs"
 
 
 def _converse(
@@ -85,6 +87,7 @@ def _converse(
     assert process.stdin is not None and process.stdout is not None
     for line in process.stdout:
         output.append(line)
+        print(line, end="")
         if line.startswith(CONTROL):
             commands[line.removeprefix(CONTROL).strip()]()
             process.stdin.write("done\n")

@@ -129,6 +129,11 @@ def running(nodes: list[Node]) -> Iterator[None]:
             thread.join()
 
 
+def hasten_stuck_warning(node: Node) -> None:
+    """The warehouse then counts as stuck after ten seconds instead of a minute."""
+    node.change_queue("orders", {"x-stuck-after": 10_000})
+
+
 def _cause_incidents(node: Node) -> None:
     """Three dead letters, of which one is followed; a review that expires; and a queue that anna deletes."""
     with _connected(node, "deploy", "anna") as client:

@@ -13,7 +13,6 @@ from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
 def test_basic_use(cluster: Cluster) -> None:
     """They log in, make a queue, publish, browse, purge, search, and close a connection. Axe checks each page."""
@@ -23,7 +22,6 @@ def test_basic_use(cluster: Cluster) -> None:
         client.channel()
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_message_operations(cluster: Cluster) -> None:
     """They publish files and headers, and move, delay, delete and redrive messages, also all that a search finds."""
@@ -44,7 +42,6 @@ def make_dead_letter(node: Node) -> None:
         channel.basic_reject(method.delivery_tag, requeue=False)
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_failover_is_shown(cluster: Cluster) -> None:
     """Charts begin with the nodes' history. Others lead the shards of a dead node, and it gets some back."""

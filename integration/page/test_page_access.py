@@ -3,7 +3,6 @@
 import base64
 import json
 import urllib.request
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -11,10 +10,10 @@ import pytest
 
 from bench.rabbitmq import Missing, installed_version
 from integration.differential.brokers import MANAGEMENT_OFFSET, rabbitmq
-from integration.harness import Cluster, Node
+from integration.harness import ANSWER_S_MAX, Node
 from integration.page.browser import needs_browser, run_scenario
 
-pytestmark = [needs_browser, pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [needs_browser, pytest.mark.long]
 
 SHOP = {
     "vhosts/shop": {"description": "Cups and pots"},
@@ -39,12 +38,6 @@ CLUSTER_FIELDS = VHOST_FIELDS | {
     "permissions": ("user", "vhost", "configure", "write", "read"),
     "topic_permissions": ("user", "vhost", "exchange", "write", "read"),
 }
-
-
-@pytest.fixture
-def node(tmp_path: Path) -> Iterator[Node]:
-    with Cluster(tmp_path / "cluster", nodes=1) as cluster:
-        yield cluster.nodes[0]
 
 
 def test_forms_widen_no_rights_and_replace_nothing(node: Node) -> None:
@@ -91,6 +84,6 @@ def call(method: str, url: str, body: bytes | None = None) -> Any:
         "Content-Type": "application/json",
     }
     with urllib.request.urlopen(
-        urllib.request.Request(url, body, headers, method=method), timeout=60
+        urllib.request.Request(url, body, headers, method=method), timeout=ANSWER_S_MAX
     ) as answer:
         return json.loads(answer.read() or b"null")

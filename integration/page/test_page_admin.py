@@ -1,18 +1,14 @@
-"""The administration in the management page, in a real Chromium against three nodes."""
+"""The administration in the management page, in a real Chromium against one node."""
 
-import pytest
-
-from integration.harness import Cluster
+from integration.harness import Node
 from integration.page.browser import needs_browser, run_scenario
 
 MESSAGE = {"properties": {}, "payload": "two cups", "payload_encoding": "string"}
 
 
-@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
-def test_administrators_can_use_the_page(cluster: Cluster) -> None:
+def test_administrators_can_use_the_page(node: Node) -> None:
     """They add users, give permissions, set limits, delete a vhost, write policies, and import definitions."""
-    node = cluster.nodes[0]
     node.api("PUT", "vhosts/shop", {"description": "Cups and pots"})
     for path in ("%2F/jobs", "shop/jobs", "shop/logs"):
         node.api("PUT", f"queues/{path}", {"durable": True})
@@ -24,11 +20,9 @@ def test_administrators_can_use_the_page(cluster: Cluster) -> None:
     assert node.api("GET", "queues/%2F/cups")["durable"]
 
 
-@pytest.mark.timeout(300)
 @needs_browser
-def test_flood_is_stopped_despite_an_older_policy(cluster: Cluster) -> None:
+def test_flood_is_stopped_despite_an_older_policy(node: Node) -> None:
     """The form says that the older policy keeps the queue, and offers the policy that works."""
-    node = cluster.nodes[0]
     node.api("PUT", "policies/%2F/house-rules", {"pattern": "", "definition": {"delivery-limit": 20}})
     node.api("PUT", "queues/%2F/imports", {"durable": True, "arguments": {"delivery-rate": "1/s"}})
     for _ in range(5):
@@ -38,8 +32,7 @@ def test_flood_is_stopped_despite_an_older_policy(cluster: Cluster) -> None:
     assert len(node.api("POST", "queues/%2F/imports/get", get)) == 1
 
 
-@pytest.mark.timeout(300)
 @needs_browser
-def test_a_login_can_end_and_other_sites_can_do_nothing(cluster: Cluster) -> None:
+def test_a_login_can_end_and_other_sites_can_do_nothing(node: Node) -> None:
     """What was typed is still there after the next login. Forms, scripts and frames of other sites fail."""
-    run_scenario("security", cluster.nodes[0])
+    run_scenario("security", node)

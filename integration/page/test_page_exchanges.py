@@ -14,7 +14,6 @@ BINDINGS = 200
 """More than the page draws."""
 
 
-@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
 def test_exchanges_and_bindings(cluster: Cluster) -> None:
     """They make an exchange, bind a queue by a header, publish, and take it all back."""
@@ -22,7 +21,6 @@ def test_exchanges_and_bindings(cluster: Cluster) -> None:
     run_scenario("exchanges", cluster.nodes[0])
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_route_of_a_message_is_traced(cluster: Cluster) -> None:
     """Also where the graph is truncated. Nothing is published."""
@@ -44,7 +42,6 @@ def test_route_of_a_message_is_traced(cluster: Cluster) -> None:
     assert sum([queue["messages"] for queue in node.api("GET", "queues")]) == before
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_connections_and_escaping_of_names(cluster: Cluster) -> None:
     """Everything that a client can name is a script: the page shows it as text, wherever it stands."""

@@ -9,7 +9,6 @@ from integration.page.browser import needs_browser, run_scenario
 
 
 @pytest.mark.long
-@pytest.mark.timeout(400)
 @needs_browser
 def test_stray_spaces_and_refusals_can_be_seen(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=3) as cluster:

@@ -13,7 +13,6 @@ from node.net.tls.ca import CertificateAuthority
 ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 30
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_links(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1, settings={"link_targets": "none"}) as cluster:
@@ -42,7 +41,6 @@ def test_links(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @needs_browser
 def test_shovels_are_checked_and_run_over_tls(tmp_path: Path) -> None:
     authority = CertificateAuthority(tmp_path)

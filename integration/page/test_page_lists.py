@@ -1,19 +1,17 @@
-"""Long lists in the management page, in a real Chromium against three nodes."""
+"""Long lists in the management page, in a real Chromium against one node."""
 
 import pytest
 
-from integration.harness import Cluster
+from integration.harness import Node
 from integration.page.browser import needs_browser, run_scenario
 
 QUEUES = 5000
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 @pytest.mark.long
-def test_long_lists_are_paginated_and_exported(cluster: Cluster) -> None:
+def test_long_lists_are_paginated_and_exported(node: Node) -> None:
     """Only one page of a list is drawn, and all that a search finds can be saved as a file."""
-    node = cluster.nodes[0]
     names = ["=1+1", *[f"orders.{number}" for number in range(1, QUEUES)]]
     node.api(
         "POST",

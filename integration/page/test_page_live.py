@@ -3,7 +3,6 @@
 from collections.abc import Iterable
 
 import pika
-import pytest
 
 from integration.harness import Cluster
 from integration.nothing_lost import connected
@@ -14,7 +13,6 @@ SOME = [("order.new", b'{"order": 1}'), (SCRIPT, SCRIPT.encode()), ("camera", b"
 FLOOD = [*[("hay.stalk", b"x")] * 5000, ("hay.needle", b"x")]
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_an_exchange_is_watched_and_its_queue_gets_everything(cluster: Cluster) -> None:
     first, second, third = cluster.nodes

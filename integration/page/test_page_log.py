@@ -1,12 +1,9 @@
 """The log in the management page, in a real Chromium against three nodes that have just started."""
 
-import pytest
-
 from integration.harness import Cluster
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_log(cluster: Cluster) -> None:
     """That of all nodes, with the names that clients have chosen."""

@@ -10,7 +10,6 @@ from integration.helpers.relayed_mode import not_relayed
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 @not_relayed("it counts the members, and needs the real planner to move replicas")
 def test_drain_is_shown_cancelled_and_refused(tmp_path: Path) -> None:
@@ -28,7 +27,6 @@ def test_drain_is_shown_cancelled_and_refused(tmp_path: Path) -> None:
         assert [member["name"] for member in first.api("GET", "cluster/members")] == ["n1", "n2", "n4"]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 @needs_browser
 @not_relayed("it names the node that a move waits for")

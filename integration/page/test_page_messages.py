@@ -15,7 +15,6 @@ MOVED_COUNT = 25_000
 """Three batches."""
 
 
-@pytest.mark.timeout(400)
 @needs_browser
 @pytest.mark.long
 def test_message_lists(tmp_path: Path) -> None:
@@ -48,7 +47,6 @@ def test_message_lists(tmp_path: Path) -> None:
         run_scenario("message-lists", node, commands)
 
 
-@pytest.mark.timeout(600)
 @needs_browser
 @pytest.mark.long
 def test_a_node_dies_during_a_move(tmp_path: Path) -> None:

@@ -12,7 +12,6 @@ from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario
 
 pytestmark = [
-    pytest.mark.timeout(400),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
     needs_browser,
     not_relayed("it names the nodes that hold the replicas"),

@@ -9,13 +9,13 @@ from integration.page import shop
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(400)
 @needs_browser
 @pytest.mark.long
 def test_each_question_takes_at_most_two_clicks(tmp_path: Path) -> None:
-    """A lost message, a deleted queue and a stuck consumer. It takes a minute until that counts as stuck."""
+    """A lost message, a deleted queue and a stuck consumer."""
     with MqttCluster(tmp_path, {"shards": 2}) as cluster, shop.running(cluster.nodes):
         node = cluster.nodes[0]
+        shop.hasten_stuck_warning(node)
         node.api("PUT", "users/ben", {"password": "guest", "tags": "management"})
         node.api("PUT", "permissions/%2F/ben", {"configure": "", "write": "", "read": "^stock$"})
         run_scenario("questions", node)

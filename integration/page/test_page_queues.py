@@ -1,18 +1,16 @@
-"""Queues in the management page, in a real Chromium against three nodes."""
+"""Queues in the management page, in a real Chromium against one node."""
 
 import pytest
 
-from integration.harness import Cluster
+from integration.harness import Node
 from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)  # axe checks each page in four variants
 @needs_browser
 @pytest.mark.long
-def test_queues_sort_by_oldest_message(cluster: Cluster) -> None:
+def test_queues_sort_by_oldest_message(node: Node) -> None:
     """They find the queue with the oldest message, the one that grows, and the one without a consumer."""
-    node = cluster.nodes[0]
     with connected(node) as channel:
         channel.queue_declare("tea comes", durable=True, arguments={"x-message-ttl": 1000})
         channel.queue_declare("tea waits", durable=True)
@@ -21,11 +19,9 @@ def test_queues_sort_by_oldest_message(cluster: Cluster) -> None:
         run_scenario("queues", node, {"publish": lambda: channel.basic_publish("", "tea waits", b"black")})
 
 
-@pytest.mark.timeout(300)
 @needs_browser
-def test_only_permitted_actions_are_offered(cluster: Cluster) -> None:
+def test_only_permitted_actions_are_offered(node: Node) -> None:
     """Users with each tag, and one whose permissions grow from none to a few names."""
-    node = cluster.nodes[0]
     node.api("PUT", "vhosts/closed")
     node.api("PUT", "policies/%2F/short", {"pattern": "^tea$", "definition": {"max-length": 10}})
     tags = {"anna": "management", "paul": "policymaker", "mona": "monitoring", "adam": "administrator"}

@@ -19,7 +19,7 @@ from integration.page.browser import needs_browser, run_scenario
 from tests.protocols.amqp10.client import Client
 from tests.protocols.stream import frames
 
-pytestmark = [needs_browser, pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = [needs_browser, pytest.mark.long]
 
 REASON = "점검 중 für Zoë"
 

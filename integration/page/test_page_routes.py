@@ -10,7 +10,6 @@ from integration.page.browser import needs_browser, run_scenario
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @needs_browser
 def test_the_page_tells_what_the_router_does(tmp_path: Path) -> None:
     with (

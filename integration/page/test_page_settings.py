@@ -8,7 +8,6 @@ from integration.harness import Cluster
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 @pytest.mark.long
 def test_forms_for_settings_write_what_they_show(tmp_path: Path) -> None:

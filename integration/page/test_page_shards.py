@@ -2,14 +2,11 @@
 
 from pathlib import Path
 
-import pytest
-
 from integration.harness import Cluster
 from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 def test_queue_of_another_node_is_shown_and_then_down(tmp_path: Path) -> None:
     with Cluster(tmp_path, settings={"shards": 3, "replicas": 1}, is_relayed=False) as cluster:

@@ -1,10 +1,13 @@
-"""Single sign-on in a real Chromium, against oidc-provider. The scenario is page/browser/sign-on.test.ts."""
+"""Single sign-on in a real Chromium, against oidc-provider."""
 
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
-from integration.harness import HOST, Cluster, claim_ports
+from integration.harness import HOST, Cluster, Node, claim_ports
 from integration.helpers.nginx import WITH_PREFIX, needs_nginx, nginx
 from integration.page.browser import needs_browser, run_scenario
 from node.net.tls.ca import CertificateAuthority
@@ -12,12 +15,19 @@ from node.runtime.rabbitmq_compat.sign_on import REDIRECT_PATH
 
 CLIENT_SECRET = "only the nodes know this"
 
+pytestmark = [needs_browser, needs_nginx]
 
-@pytest.mark.timeout(600)
-@needs_browser
-@needs_nginx
-def test_single_sign_on(tmp_path: Path) -> None:
-    """Login, renewal, logout, a killed node and refusals, behind the manual's nginx and at a single node."""
+
+class Sites(NamedTuple):
+    """Three nodes behind the manual's nginx, a single node, and what runs a scenario with both."""
+
+    balanced: list[Node]
+    single: Node
+    play: Callable[[str], None]
+
+
+@pytest.fixture
+def sites(tmp_path: Path) -> Iterator[Sites]:
     ca = CertificateAuthority(tmp_path)
     certificate, key = ca.make("provider", ["localhost"])
     lock, port = claim_ports(1)
@@ -43,18 +53,27 @@ def test_single_sign_on(tmp_path: Path) -> None:
         Cluster(tmp_path / "one", 1, tokens | public) as one,
         nginx(WITH_PREFIX, three.nodes, tmp_path) as proxy_port,
     ):
-        run_scenario(
-            "sign-on",
-            one.nodes[0],
-            {"kill": three.nodes[0].kill},
+        play = partial(
+            run_scenario,
+            node=one.nodes[0],
+            commands={"kill": three.nodes[0].kill},
             BALANCED=f"https://{HOST}:{proxy_port}/warren/",
             ISSUER=f"https://localhost:{port}",
             CERTIFICATE=str(certificate),
             KEY=str(key),
             CLIENT_SECRET=CLIENT_SECRET,
         )
-        refused = three.nodes[1].command("queues")
-        assert refused.returncode == 1
-        assert "passwords are switched off for HTTP" in refused.stderr
-        assert "its token is for another service" in one.nodes[0].log()
+        yield Sites(three.nodes, one.nodes[0], play)
         assert not any(CLIENT_SECRET in node.log() for node in three.nodes)
+
+
+def test_logins_logout_and_refusals(sites: Sites) -> None:
+    sites.play("sign-on")
+    refused = sites.balanced[1].command("queues")
+    assert refused.returncode == 1
+    assert "passwords are switched off for HTTP" in refused.stderr
+    assert "its token is for another service" in sites.single.log()
+
+
+def test_login_outlasts_its_tokens_its_node_and_an_outage_of_the_provider(sites: Sites) -> None:
+    sites.play("sign-on-troubles")

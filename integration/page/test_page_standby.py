@@ -11,7 +11,6 @@ HOUR_MS = 3_600_000
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @needs_browser
 def test_standby_is_shown_and_then_its_retired_primary(tmp_path: Path) -> None:
     with Cluster(tmp_path / "east", 1, {"shards": 2}, is_relayed=False) as east:

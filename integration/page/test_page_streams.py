@@ -13,7 +13,6 @@ from integration.page.browser import needs_browser, run_scenario
 ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 10
 
 
-@pytest.mark.timeout(300)
 @needs_browser
 @pytest.mark.long
 def test_streams(tmp_path: Path) -> None:

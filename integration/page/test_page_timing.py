@@ -1,8 +1,6 @@
 """The management page when requests are cut off or late, and what a scenario says when it fails."""
 
-import pytest
-
-from integration.harness import Cluster
+from integration.harness import Node
 from integration.nothing_lost import connected
 from integration.page.browser import needs_browser, run_scenario, summarize
 
@@ -29,13 +27,12 @@ problem net::ERR_FAILED at /api/b during "closes a connection"
 """
 
 
-@pytest.mark.timeout(300)
 @needs_browser
-def test_page_does_not_depend_on_timing(cluster: Cluster) -> None:
-    with connected(cluster.nodes[0]) as channel:
+def test_page_does_not_depend_on_timing(node: Node) -> None:
+    with connected(node) as channel:
         channel.queue_declare("tea", durable=True)
         channel.basic_publish("", "tea", b"sencha")
-    run_scenario("timing", cluster.nodes[0])
+    run_scenario("timing", node)
 
 
 def test_summary_has_the_first_failure_and_all_problems() -> None:

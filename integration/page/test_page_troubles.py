@@ -13,7 +13,6 @@ from integration.page.browser import needs_browser, run_scenario
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.timeout(300),
     needs_browser,
     not_relayed("it counts the nodes, and fills the disk of the one that serves the page"),
 ]

@@ -17,7 +17,7 @@ test("the page says within seconds that it is stale", async () => {
 
 test("a change that gets no answer may have been applied, and a look says no such thing", async () => {
   await page.getByRole("button", { name: "Scrub now" }).click();
-  await page.getByRole("alert").getByText("The change may have been applied").waitFor({ timeout: 60_000 });
+  await page.getByRole("alert").getByText("The change may have been applied").waitFor();
   await notice().getByText(/The node has not answered in time\.$/).waitFor();
   assert.equal(await page.getByText("may have been applied").count(), 1);
   await checkPage("hanging");
@@ -25,7 +25,7 @@ test("a change that gets no answer may have been applied, and a look says no suc
 
 test("the notice goes when the node answers again", async () => {
   await control("resume");
-  await notice().waitFor({ state: "detached", timeout: 60_000 });
+  await notice().waitFor({ state: "detached" });
 });
 
 test("the console has no errors, and no other host was contacted", () => assert.deepEqual(problems, []));

@@ -13,14 +13,18 @@ import { chromium, type Browser, type Locator, type Page } from "playwright-core
 
 const { PAGE = "", CHROMIUM = "", PICTURES } = process.env;
 const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const TIMEOUT_MS = 20_000;
+/** It only ends a wait that hangs, so it leaves room for a busy machine. */
+export const TIMEOUT_MS = 60_000;
 /** A consumer is stuck after a minute. */
-export const STUCK_TIMEOUT_MS = 90_000;
+export const STUCK_TIMEOUT_MS = 60_000 + TIMEOUT_MS;
+const ALL_RULES = { resultTypes: ["violations"] };
+/** The colour scheme changes nothing that axe's other rules look at. */
+const COLOUR_RULES = { ...ALL_RULES, runOnly: ["color-contrast", "link-in-text-block"] };
 const VARIANTS = [
-  { name: "light", colorScheme: "light", width: 1200 },
-  { name: "dark", colorScheme: "dark", width: 1200 },
-  { name: "phone", colorScheme: "light", width: 390 },
-  { name: "phone-dark", colorScheme: "dark", width: 390 },
+  { name: "light", colorScheme: "light", width: 1200, rules: ALL_RULES },
+  { name: "dark", colorScheme: "dark", width: 1200, rules: COLOUR_RULES },
+  { name: "phone", colorScheme: "light", width: 390, rules: ALL_RULES },
+  { name: "phone-dark", colorScheme: "dark", width: 390, rules: COLOUR_RULES },
 ] as const;
 
 let browser: Browser;
@@ -34,7 +38,7 @@ export const problems: string[] = [];
 before(async () => {
   browser = await chromium.launch({
     executablePath: CHROMIUM,
-    args: ["--disable-background-networking", "--disable-component-update", "--disable-sync"],
+    args: ["--disable-background-networking", "--disable-component-update", "--disable-gpu", "--disable-sync"],
   });
   page = await browser.newPage({ locale: "en" });
   page.setDefaultTimeout(TIMEOUT_MS);
@@ -89,7 +93,7 @@ export async function api<T = any>(method: string, path: string, body?: unknown)
 /** Open a view afresh, logged in as guest. */
 export async function visit(address: string): Promise<void> {
   if (!page.url().startsWith(PAGE)) return openAndLogIn(address);
-  await page.goto(`${PAGE}${address}`);
+  await page.evaluate((url) => history.replaceState(null, "", url), `${PAGE}${address}`);
   await page.reload();
 }
 
@@ -136,13 +140,13 @@ export async function settle(tab = page): Promise<void> {
 
 /** Check the page in light and dark, wide and narrow: axe finds no violation, and nothing overflows. */
 export async function checkPage(name: string, tab = page): Promise<void> {
-  for (const { name: variant, colorScheme, width } of VARIANTS) {
+  if (!(await tab.evaluate("'axe' in window"))) await tab.evaluate(AXE);
+  for (const { name: variant, colorScheme, width, rules } of VARIANTS) {
     await tab.emulateMedia({ colorScheme });
     await tab.setViewportSize({ width, height: 900 });
     await settle(tab);
-    await tab.evaluate(AXE);
     const violations = await tab.evaluate<string[]>(
-      "axe.run().then(({ violations }) => violations.map(({ id, nodes }) => `${id}: ${nodes.map((each) => each.html)}`))",
+      `axe.run(${JSON.stringify(rules)}).then(({ violations }) => violations.map(({ id, nodes }) => id + ": " + nodes.map((each) => each.html)))`,
     );
     assert.deepEqual(violations, [], `${name}, ${variant}`);
     const isWider = await tab.evaluate<boolean>("document.documentElement.scrollWidth > innerWidth");

@@ -37,5 +37,5 @@ test("the node that serves the page dies during a move, and the rest is moved af
   await page.getByLabel("Select all that match").check();
   await page.getByLabel("Target queue").fill("second-to");
   await page.getByRole("button", { name: "Move", exact: true }).click();
-  await page.getByText("No messages found.").waitFor({ timeout: 60_000 });
+  await page.getByText("No messages found.").waitFor();
 });

@@ -1,7 +1,7 @@
 /** Three questions of an operator, each answered from the overview. integration/page/shop.py causes the incidents. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkPage, expectFailedRequest, logOut, openAndLogIn, page, problems, setPreference, STUCK_TIMEOUT_MS } from "./harness";
+import { checkPage, expectFailedRequest, logOut, openAndLogIn, page, problems, setPreference } from "./harness";
 
 const { PAGE = "" } = process.env;
 const card = (name: string) => page.getByRole("region", { name });
@@ -91,7 +91,7 @@ test("a tracing rule is added and ended, and a firehose is turned on", async () 
 test("which consumer is stuck, and how long do messages wait?", async () => {
   assert.equal(await clicksFor(async () => {
     const stuck = card("Stuck consumers").getByRole("listitem");
-    await stuck.filter({ hasText: /warehouse.*orders, no ack for/ }).waitFor({ timeout: STUCK_TIMEOUT_MS });
+    await stuck.filter({ hasText: /warehouse.*orders, no ack for/ }).waitFor();
     assert.equal(await stuck.count(), 1);
     await card("Latency").getByRole("listitem").filter({ hasText: /^dead-letters.*oldest has waited/ }).waitFor();
     await checkPage("attention");

@@ -13,7 +13,7 @@ async function openNodeOfAlarm(): Promise<void> {
 
 async function awaitCalm(): Promise<void> {
   await page.getByRole("link", { name: "Overview" }).click();
-  await page.getByText("No alarms.").waitFor({ timeout: 60_000 });
+  await page.getByText("No alarms.").waitFor();
 }
 
 test("a memory alarm names its limit, and ends when that is raised", async () => {
