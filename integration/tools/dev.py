@@ -1,4 +1,4 @@
-"""Runs the installed `warren` command, and `warren dev` in the background."""
+"""Runs the installed `warren dev` in the background, and other commands beside it."""
 
 import contextlib
 import re
@@ -12,8 +12,10 @@ from pathlib import Path
 import pika
 from pika.adapters.thread_safe_connection import Channel
 
+from integration import fork_server
+from integration.harness import ANSWER_S_MAX, READY_S_MAX
+
 WARREN = Path(sys.executable).parent / "warren"
-READY_S_MAX = 60.0
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
@@ -55,7 +57,7 @@ class Dev:
     def end(self, number: signal.Signals) -> int:
         assert self._process is not None
         self._process.send_signal(number)
-        return self._process.wait(30)
+        return self._process.wait(ANSWER_S_MAX)
 
     def pid(self, name: str) -> int:
         return int((self.home / name / "warren.pid").read_text())
@@ -79,4 +81,4 @@ def is_gone(pid: int) -> bool:
 
 
 def run(*arguments: object) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([str(WARREN), *map(str, arguments)], capture_output=True, text=True, timeout=90)
+    return fork_server.run(arguments, READY_S_MAX)

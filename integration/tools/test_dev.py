@@ -9,25 +9,34 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pika
 import pytest
 
-from integration.harness import claim_ports
-from integration.tools.dev import READY_S_MAX, WARREN, Dev, is_gone, run, wait_until
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, claim_ports
+from integration.tools.dev import WARREN, Dev, is_gone, run, wait_until
 from tests.docs.manual import find_block
 
 
-@pytest.fixture
-def dev(tmp_path: Path) -> Iterator[Dev]:
+@contextlib.contextmanager
+def running(home: Path, *options: str) -> Iterator[Dev]:
     lock, base = claim_ports(3)
-    running = Dev(tmp_path / "data", base)
+    dev = Dev(home, base)
     with lock:
-        running.start()
-        yield running
-        with contextlib.suppress(ProcessLookupError):
-            running.end(signal.SIGTERM)
+        try:
+            dev.start(*options)
+            yield dev
+        finally:
+            dev.end(signal.SIGTERM)
+
+
+@pytest.fixture(scope="module")
+def dev(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Dev]:
+    """Each test leaves it with three running nodes."""
+    with running(tmp_path_factory.mktemp("dev") / "data") as started:
+        yield started
 
 
 def test_the_lines_to_try_work_as_they_are(dev: Dev) -> None:
@@ -37,7 +46,8 @@ def test_the_lines_to_try_work_as_they_are(dev: Dev) -> None:
     assert {shlex.split(line)[0] for line in lines} == {str(WARREN)}, "no other program need be installed"
     strict = {**os.environ, "PYTHONWARNINGS": "error::DeprecationWarning"}
     outputs = [
-        subprocess.check_output(shlex.split(line), text=True, timeout=60, env=strict) for line in lines
+        subprocess.check_output(shlex.split(line), text=True, timeout=ANSWER_S_MAX, env=strict)
+        for line in lines
     ]
     assert outputs[2].splitlines()[-1].strip() == "hi"
     assert "hello" in outputs[3]
@@ -51,26 +61,20 @@ def test_the_example_of_the_readme_works_without_a_warning(dev: Dev) -> None:
         [sys.executable, "-W", "error::DeprecationWarning", "-c", program],
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=ANSWER_S_MAX,
     )
     assert (done.stdout, done.stderr) == ("b'two cups, one pot'\n", "")
 
 
 def test_the_example_of_the_page_on_tls_works(tmp_path: Path) -> None:
     program = find_block("docs/operations/tls.md", "pika.SSLOptions")
-    lock, base = claim_ports(3)
-    dev = Dev(tmp_path / "warren-data", base)
-    with lock:
-        try:
-            dev.start("--tls")
-            program = program.replace("5671", str(base - 1))
-            command = [sys.executable, "-W", "error::DeprecationWarning", "-c", program]
-            done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60)
-            assert (done.stdout, done.stderr) == ("", "")
-            with dev.channel(3) as channel:
-                channel.queue_declare("orders", passive=True)
-        finally:
-            dev.end(signal.SIGTERM)
+    with running(tmp_path / "warren-data", "--tls") as dev:
+        program = program.replace("5671", str(dev.base - 1))
+        command = [sys.executable, "-W", "error::DeprecationWarning", "-c", program]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=ANSWER_S_MAX)
+        assert (done.stdout, done.stderr) == ("", "")
+        with dev.channel(3) as channel:
+            channel.queue_declare("orders", passive=True)
 
 
 def test_each_node_is_a_session_of_its_own(dev: Dev) -> None:
@@ -105,25 +109,27 @@ def test_the_line_that_it_prints_starts_a_node_by_hand(dev: Dev) -> None:
             wait_until(lambda: run("status", "--url", url).returncode == 0, "it does not answer")
         finally:
             node.terminate()
-            assert node.wait(30) == 0
+            assert node.wait(ANSWER_S_MAX) == 0
+    assert run("dev", "--restart", "n3", "--data", dev.home).returncode == 0
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGKILL])
-def test_its_nodes_end_with_it_and_the_data_stays(dev: Dev, number: signal.Signals) -> None:
-    with dev.channel(1) as channel:
-        confirms: queue.SimpleQueue[object] = queue.SimpleQueue()
-        channel.confirm_delivery(confirms.put)
-        channel.queue_declare("kept", durable=True)
-        channel.basic_publish("", "kept", b"still here", pika.BasicProperties(delivery_mode=2))
-        confirms.get(timeout=READY_S_MAX)
-    pids = dev.pids()
-    code = dev.end(number)
-    assert code == (-number if number is signal.SIGKILL else 0)
-    for pid in pids:
-        wait_until(lambda pid=pid: is_gone(pid), f"process {pid} is left")  # type: ignore[misc]
-    dev.start()
-    with dev.channel(3) as channel:
-        assert channel.basic_get("kept", auto_ack=True)[2] == b"still here"
+def test_its_nodes_end_with_it_and_the_data_stays(dev: Dev) -> None:
+    for number, code in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGKILL, -signal.SIGKILL)):
+        with dev.channel(1) as channel:
+            confirms: queue.SimpleQueue[object] = queue.SimpleQueue()
+            channel.confirm_delivery(confirms.put)
+            channel.queue_declare("kept", durable=True)
+            channel.basic_publish("", "kept", number.name.encode(), pika.BasicProperties(delivery_mode=2))
+            confirms.get(timeout=READY_S_MAX)
+        pids = dev.pids()
+        assert dev.end(number) == code
+        for pid in pids:
+            wait_until(partial(is_gone, pid), f"process {pid} is left")
+        dev.start()
+        with dev.channel(3) as channel:
+            method, _, body = channel.basic_get("kept")
+            assert body == number.name.encode()
+            channel.basic_ack(method.delivery_tag)
 
 
 def test_a_second_one_on_the_same_data_is_refused(dev: Dev) -> None:

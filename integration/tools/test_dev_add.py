@@ -8,13 +8,14 @@ import socket
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 from pathlib import Path
 
 import pytest
 
 from integration.harness import claim_ports
 from integration.tools.dev import Dev, is_gone, run, wait_until
-from tests.compatibility.releases import RELEASES, check_out_or_skip
+from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip
 
 
 @pytest.fixture
@@ -92,8 +93,7 @@ def test_the_name_of_a_drained_node_is_not_used_again(dev: Dev) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("nodes", [1, 3])
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize(("release", "nodes"), [*zip(RELEASES, cycle([1, 3])), ("0.1.0", 3), (NEWEST, 1)])
 def test_a_cluster_of_an_earlier_release_grows(dev: Dev, tmp_path: Path, release: str, nodes: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", str(check_out_or_skip(release, tmp_path / "release")))

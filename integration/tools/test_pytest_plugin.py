@@ -6,11 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-from integration.harness import HOST, wait_for
+from integration.harness import END_S_MAX, HOST, wait_for
 from tests.docs.manual import find_block
 
 ROOT = Path(__file__).parents[2]
-END_S_MAX = 60.0
 ISOLATED = """
 from pathlib import Path
 

@@ -4,7 +4,6 @@ import os
 import shutil
 import socket
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -14,19 +13,16 @@ import pika
 import pika.exceptions
 import pytest
 
-from integration.harness import HOST, SECRET, Cluster, claim_ports, wait_for
+from integration import fork_server
+from integration.harness import ANSWER_S_MAX, END_S_MAX, HOST, SECRET, Cluster, claim_ports, wait_for
 from integration.nothing_lost import connected
 
-END_S_MAX = 20.0
 DISK = "120m"
 
 
 def warren(*arguments: str, variables: dict[str, str] | None = None) -> subprocess.CompletedProcess[str]:
     """Run the command to its end."""
-    return subprocess.run(
-        [sys.executable, "-P", "-m", "node", *arguments],
-        env={**os.environ, **(variables or {})}, capture_output=True, text=True, timeout=END_S_MAX,
-    )  # fmt: skip
+    return fork_server.run(arguments, END_S_MAX, variables)
 
 
 def assert_refused(done: subprocess.CompletedProcess[str], code: int, *words: str) -> None:
@@ -190,9 +186,9 @@ def test_emptied_queue_lets_publishers_go_on(tmp_path: Path) -> None:
         node.api("PUT", "queues/%2F/large", {"durable": True})
         publisher = threading.Thread(target=publish, daemon=True)
         publisher.start()
-        assert wait_for(lambda: "disk" in alarms(), 30)
+        assert wait_for(lambda: "disk" in alarms(), ANSWER_S_MAX)
         node.api("DELETE", "queues/%2F/large/contents")
-        publisher.join(20)
+        publisher.join(ANSWER_S_MAX)
         assert not publisher.is_alive(), alarms()
 
 

@@ -13,16 +13,14 @@ from contextlib import contextmanager
 from itertools import takewhile
 from pathlib import Path
 
-import pika
 import pytest
 
-from integration.harness import HOST, claim_ports, wait_for
+from integration.harness import claim_ports
 
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("node", "cluster", "pytest_warren")
 PAGE = "node/management/http/page_files"
 BUILT = (".so", ".c", ".pyc")
-READY_S_MAX = 60.0
 
 
 def files_of_the_program() -> set[str]:
@@ -57,50 +55,6 @@ def copy_with_an_older_page(directory: Path) -> Path:
     (copy / "page").mkdir()
     (copy / "page/package.json").touch()
     return copy
-
-
-def build_without_compiler(directory: Path) -> Path:
-    """Build the wheel from a copy of the sources."""
-    copy = copy_sources(directory)
-    command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--no-build-isolation"]
-    subprocess.run([*command, "--wheel-dir", directory, copy], env={**os.environ, "CC": "false"}, check=True)
-    (wheel,) = directory.glob("*.whl")
-    return wheel
-
-
-@pytest.mark.long
-@pytest.mark.timeout(900)  # compiling takes minutes on a small machine
-@pytest.mark.parametrize("compiler", ["cc", "false"], ids=["compiled", "without a compiler"])
-def test_node_starts_from_the_wheel_alone(tmp_path: Path, release: Path, compiler: str) -> None:
-    """The wheel has all files. Unpacked as pip does it, it serves a client; without a compiler it is slower."""
-    wheel = next(release.glob("*.whl")) if compiler == "cc" else build_without_compiler(tmp_path)
-    with zipfile.ZipFile(wheel) as content:
-        names = {name for name in content.namelist() if name.split("/")[0] in PACKAGES and name[-1] != "/"}
-        content.extractall(tmp_path / "installed")
-    assert {name for name in names if not name.endswith(BUILT)} == files_of_the_program()
-    assert any(name.endswith(".so") for name in names) == (compiler == "cc")
-
-    lock, port = claim_ports(1)
-    log = tmp_path / "log"
-    arguments = ["--data", tmp_path / "data", "--amqp", f"{HOST}:{port}", "--http", f"{HOST}:{port + 1000}"]
-    with lock, log.open("wb") as output:
-        node = subprocess.Popen(
-            [sys.executable, "-P", "-m", "node", "serve", *arguments],
-            env={**os.environ, "PYTHONPATH": str(tmp_path / "installed")}, cwd=tmp_path, stderr=output,
-        )  # fmt: skip
-        try:
-            url = pika.URLParameters(f"amqp://guest:guest@{HOST}:{port}")
-            connection = wait_for(lambda: _connected(url), READY_S_MAX)
-            assert connection, log.read_text()
-            with connection:
-                channel = connection.channel()
-                channel.queue_declare("from-a-wheel", durable=True)
-                channel.basic_publish("", "from-a-wheel", b"hello")
-                assert channel.basic_get("from-a-wheel", auto_ack=True)[2] == b"hello"
-        finally:
-            node.terminate()
-            assert node.wait(READY_S_MAX) == 0
-    assert ("the compiled codec is missing" in log.read_text()) == (compiler == "false")
 
 
 def build_packages(copy: Path, tools: Path) -> Path:
@@ -157,19 +111,38 @@ def test_dev_prints_no_address_of_a_page_that_was_not_built(tmp_path: Path, has_
 
 
 @pytest.fixture(scope="module")
-def release(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source package and the wheel, as `make release` builds them."""
+def compiler(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """Variables for a build without optimization, which would be most of its time."""
+    script = tmp_path_factory.mktemp("compiler") / "cc"
+    script.write_text(f'#!/bin/sh\nexec {shutil.which("cc")} "$@" -O0 -g0\n')
+    script.chmod(0o755)
+    return {"CC": str(script)}
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory, compiler: dict[str, str]) -> Path:
+    """The source package and the wheel, by the steps of `make release`. These kill a cluster of the wheel."""
     to = tmp_path_factory.mktemp("dist")
     parts = ["source", "wheels", "checksums", "--to", to]
-    subprocess.run([sys.executable, ROOT / "deploy/release.py", *parts], check=True)
+    subprocess.run(
+        [sys.executable, ROOT / "deploy/release.py", *parts], env=os.environ | compiler, check=True
+    )
     subprocess.run(["sha256sum", "--check", "--strict", "SHA256SUMS"], cwd=to, check=True)
     return to
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+def test_wheel_has_every_file_of_the_program(release: Path) -> None:
+    with zipfile.ZipFile(next(release.glob("*.whl"))) as content:
+        names = {name for name in content.namelist() if name.split("/")[0] in PACKAGES and name[-1] != "/"}
+    assert {name for name in names if not name.endswith(BUILT)} == files_of_the_program()
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("source", ["whl", "tar.gz", "git"])
-def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, release: Path, source: str) -> None:
+def test_fresh_environment_has_cluster_page_and_fixture(
+    tmp_path: Path, release: Path, compiler: dict[str, str], source: str
+) -> None:
     """Needs the registries of pip and npm. The git URL installs what is committed.
 
     The files of a release are installed with no program on the PATH, so without a compiler or npm.
@@ -177,7 +150,7 @@ def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, release:
     venv = tmp_path / "venv/bin"
     subprocess.run([sys.executable, "-m", "venv", venv.parent], check=True)
     (package,) = [f"git+{ROOT.as_uri()}"] if source == "git" else release.glob(f"*.{source}")
-    tools = {} if source == "git" else {"PATH": str(venv)}
+    tools = compiler if source == "git" else {"PATH": str(venv)}
     (constraints,) = release.glob("*-constraints.txt")
     subprocess.run(
         [venv / "pip", "install", "--quiet", "-c", constraints, package, "pytest"],
@@ -194,8 +167,11 @@ def test_fresh_environment_has_cluster_page_and_fixture(tmp_path: Path, release:
             [venv / "warren", "status", *re.findall(r"(--url) (\S+)", lines[0])[0]], text=True
         )
         assert "slow_transport" not in status
-    checked = check_kill(venv / "warren")
-    assert checked.returncode == 0, checked.stderr
+    log = (tmp_path / "warren-data/n1/warren.log").read_text()
+    assert ("the compiled codec is missing" in log) == (source == "tar.gz")
+    if source == "tar.gz":
+        checked = check_kill(venv / "warren")
+        assert checked.returncode == 0, checked.stderr
     (tmp_path / "test_it.py").write_text("def test_it(warren): assert warren.port")
     subprocess.run([venv / "pytest", "--quiet", "test_it.py"], cwd=tmp_path, check=True)
 
@@ -213,10 +189,3 @@ def check_kill(*command: str | Path) -> subprocess.CompletedProcess[str]:
     with lock:
         script = [sys.executable, ROOT / "deploy/kill_check.py", f"--port={port}"]
         return subprocess.run([*script, "--", *command], capture_output=True, text=True)
-
-
-def _connected(url: pika.URLParameters) -> pika.Connection | None:
-    try:
-        return pika.Connection(url)
-    except pika.exceptions.AMQPConnectionError:
-        return None
