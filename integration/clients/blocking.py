@@ -7,7 +7,7 @@ from typing import Any
 
 import pika
 
-ANSWER_S_MAX = 60.0
+from integration.harness import ANSWER_S_MAX
 
 
 class Refused(Exception):

@@ -7,9 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 
-READY_S_MAX = 60.0
 MODULE = "integration.clients.celery_tasks"
 ROOT = Path(__file__).parents[2]
 

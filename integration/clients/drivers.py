@@ -14,6 +14,7 @@ import aio_pika
 import pika
 
 from integration.clients.blocking import Client
+from integration.harness import ANSWER_S_MAX
 
 NODE_DIRECTORY = Path(__file__).parent / "node"
 TAKE_S_MAX = 15.0
@@ -162,7 +163,7 @@ class Amqplib(Driver):
         try:
             self._process.stdin.write('{"op": "end"}\n')
             self._process.stdin.close()
-            self._process.wait(10)
+            self._process.wait(ANSWER_S_MAX)
         finally:
             self._process.kill()
             self._process.wait()

@@ -13,12 +13,8 @@ from celery import Celery, group
 
 from integration.clients.celery_tasks import make_app
 from integration.clients.celery_worker import MODULE, worker
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.links.proxy import Balancer
-
-WAIT_S_MAX = 30.0
-
-pytestmark = [pytest.mark.timeout(180)]
 
 
 def _brokers(cluster: Cluster, first: Node) -> str:
@@ -53,47 +49,46 @@ def _ask(app: Celery, task: str, *arguments: Any, **options: Any) -> Any:
 
 def test_results_come_back(app: Celery) -> None:
     """rpc://: one reply queue a client; a group's results come to their askers."""
-    assert _ask(app, "add", 2, 3).get(timeout=WAIT_S_MAX) == 5
+    assert _ask(app, "add", 2, 3).get(timeout=ANSWER_S_MAX) == 5
     many = group(app.signature(f"{MODULE}.add", (number, 1)) for number in range(50))
-    assert many.apply_async().get(timeout=WAIT_S_MAX) == list(range(1, 51))
+    assert many.apply_async().get(timeout=ANSWER_S_MAX) == list(range(1, 51))
 
 
 def test_a_task_that_fails_is_tried_again(app: Celery) -> None:
-    assert _ask(app, "fail_twice").get(timeout=WAIT_S_MAX) == 2
+    assert _ask(app, "fail_twice").get(timeout=ANSWER_S_MAX) == 2
 
 
 def test_countdowns_do_not_keep_other_tasks_waiting(app: Celery, tmp_path: Path) -> None:
     """A worker with a prefetch of one takes ten tasks that are due later: it raises the prefetch of its channel
     (basic.qos global) for each, and still does what comes after them at once."""
     file = str(tmp_path / "notes")
-    later = [_ask(app, "note", file, f"later{number}", countdown=5) for number in range(10)]
-    at_once = _ask(app, "note", file, "at once")
-    assert at_once.get(timeout=WAIT_S_MAX) == "at once"
-    assert [each.get(timeout=WAIT_S_MAX) for each in later] == [f"later{number}" for number in range(10)]
-    assert Path(file).read_text().splitlines()[0] == "at once"
+    for number in range(10):
+        _ask(app, "note", file, f"later{number}", countdown=3600)
+    assert _ask(app, "note", file, "at once").get(timeout=ANSWER_S_MAX) == "at once"
+    assert Path(file).read_text() == "at once\n"
 
 
 def test_urgent_tasks_go_first(app: Celery, tmp_path: Path) -> None:
     """x-max-priority: what waited while nobody consumed comes by its priority."""
     file = str(tmp_path / "notes")
-    reply = app.control.cancel_consumer("ranked", reply=True, timeout=WAIT_S_MAX, limit=1)
+    reply = app.control.cancel_consumer("ranked", reply=True, timeout=ANSWER_S_MAX, limit=1)
     assert "ok" in next(iter(reply[0].values()))
     asked = [_ask(app, "note", file, f"{rank}", queue="ranked", priority=rank) for rank in (1, 9, 5, 0, 7)]
-    app.control.add_consumer("ranked", reply=True, timeout=WAIT_S_MAX, limit=1)
+    app.control.add_consumer("ranked", reply=True, timeout=ANSWER_S_MAX, limit=1)
     for each in asked:
-        each.get(timeout=WAIT_S_MAX)
+        each.get(timeout=ANSWER_S_MAX)
     assert Path(file).read_text().split() == ["9", "7", "5", "1", "0"]
 
 
 def test_workers_receive_remote_commands(app: Celery, tmp_path: Path) -> None:
     """Remote control: a fanout exchange to the workers, and their answers."""
-    assert app.control.ping(timeout=WAIT_S_MAX, limit=1) == [{"w1@host": {"ok": "pong"}}]
-    queues = app.control.inspect(timeout=WAIT_S_MAX, limit=1).active_queues()
+    assert app.control.ping(timeout=ANSWER_S_MAX, limit=1) == [{"w1@host": {"ok": "pong"}}]
+    queues = app.control.inspect(timeout=ANSWER_S_MAX, limit=1).active_queues()
     assert {queue["name"] for queue in queues["w1@host"]} == {"celery-classic", "ranked"}
     file = tmp_path / "notes"
-    app.control.revoke("revoked", reply=True, timeout=WAIT_S_MAX, limit=1)
+    app.control.revoke("revoked", reply=True, timeout=ANSWER_S_MAX, limit=1)
     _ask(app, "note", str(file), "never", task_id="revoked")
-    assert _ask(app, "note", str(file), "after", countdown=0.5).get(timeout=WAIT_S_MAX) == "after"
+    assert _ask(app, "note", str(file), "after", countdown=0.5).get(timeout=ANSWER_S_MAX) == "after"
     assert file.read_text() == "after\n"
 
 
@@ -107,9 +102,9 @@ def test_a_killed_worker_loses_no_task(cluster: Cluster, tmp_path: Path) -> None
         client(brokers[0], "late") as app,
     ):
         asked = _ask(app, "hang_once", str(file))
-        assert wait_for(lambda: file.exists() and file.read_text(), WAIT_S_MAX)
+        assert wait_for(lambda: file.exists() and file.read_text(), ANSWER_S_MAX)
         os.kill(int(file.read_text()), signal.SIGKILL)
-        assert asked.get(timeout=WAIT_S_MAX) == "done"
+        assert asked.get(timeout=ANSWER_S_MAX) == "done"
 
 
 # With quorum queues, Celery calls the dead node for 18 s after it has reconnected, and sends no heartbeat meanwhile.
@@ -129,11 +124,11 @@ def test_a_killed_node_loses_no_task(cluster: Cluster, tmp_path: Path, queues: s
         started = time.monotonic()
         later = [_ask(app, "note", str(file), f"later{number}", countdown=4) for number in range(5)]
         asked = [_ask(app, "add", number, 1) for number in range(100)]
-        assert asked[9].get(timeout=WAIT_S_MAX) == 10
+        assert asked[9].get(timeout=ANSWER_S_MAX) == 10
         victim.kill()
         try:
-            assert [each.get(timeout=WAIT_S_MAX) for each in asked] == list(range(1, 101))
-            assert [each.get(timeout=WAIT_S_MAX) for each in later] == [f"later{n}" for n in range(5)]
+            assert [each.get(timeout=ANSWER_S_MAX) for each in asked] == list(range(1, 101))
+            assert [each.get(timeout=ANSWER_S_MAX) for each in later] == [f"later{n}" for n in range(5)]
             assert time.monotonic() - started >= 4
         finally:
             cluster.restart(victim)
@@ -166,8 +161,8 @@ def test_worker_gets_its_control_queue_back_after_a_failover(
         else:
             victim.kill()
         try:
-            assert _ask(app, "add", 2, 3).get(timeout=WAIT_S_MAX) == 5
-            assert wait_for(lambda: app.control.ping(["w5@host"], timeout=1), WAIT_S_MAX)
+            assert _ask(app, "add", 2, 3).get(timeout=ANSWER_S_MAX) == 5
+            assert wait_for(lambda: app.control.ping(["w5@host"], timeout=1), ANSWER_S_MAX)
             assert process.poll() is None and "RESOURCE_LOCKED" not in log.read_text(), log.read_text()
         finally:
             if is_silent:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from integration.clients.image_shell import Shell, shell
-from integration.harness import HOST, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, wait_for
 from node.auth.local_login import LocalLogin
 from node.system.local_secret import FILE, USER, renew_secret
 
@@ -142,8 +142,8 @@ def test_shovels_and_federation(shell: Shell) -> None:
         return json.loads(shell.run(f"rabbitmqctl {command} --formatter json"))
 
     expected = {"name": "s", "state": "running", "source_queue": "a", "destination_queue": "b"}
-    assert wait_for(lambda: expected.items() <= rows("shovel_status")[0].items(), 30)
-    (link,) = wait_for(lambda: rows("federation_status --only-down"), 30)
+    assert wait_for(lambda: expected.items() <= rows("shovel_status")[0].items(), ANSWER_S_MAX)
+    (link,) = wait_for(lambda: rows("federation_status --only-down"), ANSWER_S_MAX)
     assert (link["exchange"], link["status"]) == ("amq.fanout", "error") and "hush" not in str(link)
     for command in (f"restart_federation_link {link['id']}", "restart_shovel s", "delete_shovel s"):
         assert shell.run(f"rabbitmqctl -q {command}") == ""

@@ -9,7 +9,7 @@ import pika
 import pytest
 
 from integration.clients.image_shell import ACCEPTED, AS_GUEST, Shell, shell
-from integration.harness import HOST
+from integration.harness import ANSWER_S_MAX, HOST
 
 __all__ = ["shell"]
 
@@ -43,7 +43,7 @@ def test_each_listener_serves(shell: Shell, processes: int) -> None:
     for host in (HOST, OTHER_HOST):
         pika.BlockingConnection(pika.ConnectionParameters(host, port)).close()
     for host in (OTHER_HOST, "127.0.0.12"):
-        with socket.create_connection((host, mqtt_port), 30) as client:
+        with socket.create_connection((host, mqtt_port), ANSWER_S_MAX) as client:
             client.sendall(AS_GUEST)
             assert client.recv(4) == ACCEPTED
     (overview,) = json.loads(shell.run("rabbitmqadmin -f raw_json show overview"))

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from integration.clients.image_shell import ACCEPTED, AS_GUEST, Shell, shell
-from integration.harness import HOST, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, wait_for
 
 __all__ = ["shell"]
 
@@ -43,12 +43,12 @@ def test_port_opens_with_its_guards_and_closes_with_its_clients(shell: Shell, pr
     assert "rabbitmq_mqtt" in node["enabled_plugins"]
     if processes > 1:  # the supervisor starts it with the old settings
         os.kill(int(node["os_pid"]), signal.SIGKILL)
-        assert wait_for(lambda: listeners_on(port) < processes, 30)
-        assert wait_for(lambda: listeners_on(port) == processes, 60)
-    with socket.create_connection((HOST, port), 30) as client:
+        assert wait_for(lambda: listeners_on(port) < processes, ANSWER_S_MAX)
+        assert wait_for(lambda: listeners_on(port) == processes, ANSWER_S_MAX)
+    with socket.create_connection((HOST, port), ANSWER_S_MAX) as client:
         client.sendall(ANONYMOUS)
         assert client.recv(4)[3] in (4, 5)
-    with socket.create_connection((HOST, port), 30) as client:
+    with socket.create_connection((HOST, port), ANSWER_S_MAX) as client:
         client.sendall(AS_GUEST)
         assert client.recv(4) == ACCEPTED
         assert shell.run("rabbitmq-plugins disable rabbitmq_mqtt && cat plugins") == "[].\n"

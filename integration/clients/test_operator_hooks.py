@@ -12,7 +12,7 @@ import pytest
 
 from integration.clients.blocking import Client
 from integration.clients.image_shell import Shell
-from integration.harness import HOST, claim_ports, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, claim_ports, wait_for
 from node.management.http.access import CLUSTER_SIZE_PATH
 
 START = "setsid rabbitmq-server >>log 2>&1 &"
@@ -37,7 +37,9 @@ class Pod(Shell):
     def get(self, path: str) -> tuple[int, dict]:
         """The status is 0 if nobody listens."""
         try:
-            with urllib.request.urlopen(f"http://{HOST}:{self.port + 1000}{path}", timeout=30) as answer:
+            with urllib.request.urlopen(
+                f"http://{HOST}:{self.port + 1000}{path}", timeout=ANSWER_S_MAX
+            ) as answer:
                 return answer.status, json.load(answer)
         except urllib.error.HTTPError as error:
             return error.code, json.load(error)
@@ -65,7 +67,7 @@ def pods(tmp_path: Path) -> Iterator[list[Pod]]:
 def test_probes_and_stop_hook_follow_the_cluster(pods: list[Pod]) -> None:
     first, second, third = pods
     second.run(START)
-    assert wait_for(lambda: second.get(CLUSTER_SIZE_PATH)[0], 60)
+    assert wait_for(lambda: second.get(CLUSTER_SIZE_PATH)[0], ANSWER_S_MAX)
     assert (second.get(CLUSTER_SIZE_PATH)[0], second.is_port_open()) == (503, False)
     first.run(START)
     assert second.run("rabbitmqctl -q await_startup") == ""
@@ -77,23 +79,23 @@ def test_probes_and_stop_hook_follow_the_cluster(pods: list[Pod]) -> None:
     assert (
         third.get(CLUSTER_SIZE_PATH) == third.get(f"/a/prefix{CLUSTER_SIZE_PATH}") == (200, {"status": "ok"})
     )
-    assert wait_for(lambda: first.get("/status")[1]["failures_tolerated"] == 1, 60)
+    assert wait_for(lambda: first.get("/status")[1]["failures_tolerated"] == 1, ANSWER_S_MAX)
     assert third.run("rabbitmqctl -q join_cluster --ram rabbit@n0.example") == ""
     assert third.run("rabbitmqctl -q join_cluster rabbit@other").endswith("merge clusters\n[70]\n")
 
     channel = Client(pika.ConnectionParameters(HOST, first.port)).channel()
     assert first.run(f"{AWAIT_QUORUM} 60 && rabbitmq-upgrade -q drain -t 60") == ""
     assert (first.is_port_open(), "n0" in first.leaders()) == (False, False)
-    assert "the node is in maintenance" in str(channel.answers.get(timeout=60))
+    assert "the node is in maintenance" in str(channel.answers.get(timeout=ANSWER_S_MAX))
     assert first.run("rabbitmqctl -q stop").startswith("Stopping")
 
-    assert wait_for(lambda: second.get("/status")[1]["failures_tolerated"] == 0, 60)
+    assert wait_for(lambda: second.get("/status")[1]["failures_tolerated"] == 0, ANSWER_S_MAX)
     assert second.run(f"{AWAIT_QUORUM} 1").endswith("n0 is away\n[69]\n")
     assert second.get(CLUSTER_SIZE_PATH)[0] == 200
     third.run("rabbitmqctl stop")
-    assert wait_for(lambda: not second.is_port_open(), 60), "it has no majority"
+    assert wait_for(lambda: not second.is_port_open(), ANSWER_S_MAX), "it has no majority"
     first.run(START)
-    assert wait_for(second.is_port_open, 60)
+    assert wait_for(second.is_port_open, ANSWER_S_MAX)
 
 
 @pytest.mark.parametrize("processes", [1, pytest.param(2, marks=pytest.mark.long)])
@@ -104,7 +106,7 @@ def test_revive_undoes_a_drain(pods: list[Pod], processes: int) -> None:
     assert pod.run("rabbitmq-upgrade drain").endswith("[69]\n")
     assert pod.run(f"{START} rabbitmqctl -q await_startup && rabbitmq-queues -q rebalance all") == ""
     assert pod.run("rabbitmq-upgrade -q drain") == ""
-    assert wait_for(lambda: not pod.is_port_open(), 30)
+    assert wait_for(lambda: not pod.is_port_open(), ANSWER_S_MAX)
     assert "is in maintenance" in pod.run("warren-ready")
     assert pod.run("rabbitmq-upgrade -q revive && rabbitmqctl -q await_startup") == ""
     Client(pika.ConnectionParameters(HOST, pod.port)).close()

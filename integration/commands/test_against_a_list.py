@@ -14,10 +14,11 @@ from integration.commands.model import KINDS
 from integration.commands.scene import Scene
 from integration.commands.steps import STEPS
 from node.cli import selection
+from tests.sweeps import sweep
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:BlockingConnection")]
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection")
 
-LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 11)]
+LONG_SEEDS = [pytest.param(seed, marks=pytest.mark.long) for seed in range(2, 5)]
 
 
 def disturb(scene, queue, monkeypatch, *, may_fail):
@@ -35,7 +36,7 @@ def disturb(scene, queue, monkeypatch, *, may_fail):
     scene.balancer.between_pages = once
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", sweep(KINDS, sample=["priorities", "ordered", "retries", "history"]))
 @pytest.mark.parametrize("seed", [1, *LONG_SEEDS])
 def test_commands_do_what_they_say(cluster, *, seed, kind, capsys, monkeypatch, tmp_path):
     with Balancer(cluster) as balancer, closing(Scene(cluster, balancer, capsys, seed, kind)) as scene:

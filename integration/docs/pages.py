@@ -12,7 +12,6 @@ ENVIRONMENT = os.environ | {
     "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
     "JAVA_TOOL_OPTIONS": " ".join(SHORT_LIVED_JVM),
 }
-RUN_S_MAX = 60
 
 
 def block(page: str, language: str) -> Passage:

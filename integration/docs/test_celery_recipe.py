@@ -13,10 +13,9 @@ from pathlib import Path
 import pytest
 
 from integration.docs.pages import ENVIRONMENT, block
-from integration.harness import HOST, Cluster, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, wait_for
 from integration.limits.tenants import BURST_MS, channel_at, flood
 
-WAIT_S_MAX = 60
 PREFETCH = 2
 _, PUBLISH, WORK = map(shlex.split, block("celery", "sh").splitlines())
 
@@ -31,7 +30,7 @@ def rebuild(version):
     print(f"event ended {version}")
 """
 
-pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:BlockingConnection")]
+pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection")
 
 
 class Shop:
@@ -66,7 +65,7 @@ class Shop:
     def printed(self, word: str, count_min: int = 0) -> list[str]:
         """What follows this word in the output of tasks, once there are so many lines."""
         line = re.compile(rf"\] {word} (.*)\n")
-        is_done = wait_for(lambda: len(line.findall(self._log.read_text())) >= count_min, WAIT_S_MAX)
+        is_done = wait_for(lambda: len(line.findall(self._log.read_text())) >= count_min, ANSWER_S_MAX)
         assert is_done, self._log.read_text()
         return line.findall(self._log.read_text())
 
@@ -86,13 +85,13 @@ def test_two_workers_share_the_rate_and_build_one_report(cluster: Cluster, shop:
     with shop.worker("-n", "first"), shop.worker("-n", "second"):
         assert "bob 0" in shop.printed("imported", 31)
         shop.printed("built", 1)
-        assert wait_for(lambda: node.api("GET", "queues/%2F/partner")["consumers"] == 2, WAIT_S_MAX)
+        assert wait_for(lambda: node.api("GET", "queues/%2F/partner")["consumers"] == 2, ANSWER_S_MAX)
         assert shop.printed("called", 1) == ["for 0"]
         began = time.monotonic()
         node.change_queue("partner", {"x-delivery-rate": None})
         calls = shop.printed("called", 30)[1:]
         assert len(calls) <= 1 + 10 * (time.monotonic() - began + BURST_MS / 1000)
-        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), ANSWER_S_MAX)
         assert shop.printed("built") == ["monday"]
         drops = node.api("GET", "trace/losses?all=true&count=100")["events"]
         assert {each["event"] for each in drops} == {"duplicate", "unroutable"}
@@ -125,7 +124,7 @@ def test_request_during_a_job_runs_once_afterwards(cluster: Cluster, shop: Shop,
         shop.run("python", "-c", send.format([2, 3, 4]))
         assert cluster.counts("reports", node) == (1, 1)
         (tmp_path / "open").touch()
-        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), ANSWER_S_MAX)
         assert shop.printed("event", 4) == ["began 1", "ended 1", "began 2", "ended 2"]
 
 
@@ -143,7 +142,7 @@ def test_chord_ends_on_the_unique_queue(cluster: Cluster, shop: Shop, tmp_path: 
         shop.printed(r"Task celery.chord_unlock\S+ retry:", 2)
         (tmp_path / "open").touch()
         assert shop.printed("built", 1) == ["all"]
-        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), ANSWER_S_MAX)
 
 
 @pytest.mark.long
@@ -153,5 +152,5 @@ def test_chain_keeps_its_customer(cluster: Cluster, shop: Shop) -> None:
     shop.run("python", "-c", f"from shop import *; ({chain}).apply_async(headers={{'customer': 'ann'}})")
     with shop.worker("-Q", "partner"):
         path = "queues/%2F/imports/messages"
-        (last,) = wait_for(lambda: cluster.nodes[0].api("GET", path)["messages"], WAIT_S_MAX)
+        (last,) = wait_for(lambda: cluster.nodes[0].api("GET", path)["messages"], ANSWER_S_MAX)
     assert last["properties"]["headers"]["customer"] == "ann"

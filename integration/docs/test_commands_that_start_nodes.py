@@ -15,7 +15,7 @@ from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_fo
 from integration.tools.dev import WARREN
 from tests.docs.manual import ROOT, find_block, find_blocks
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.long
 
 WRAPPER = """#!/bin/bash
 case "$*" in

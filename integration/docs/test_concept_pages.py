@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, Cluster
+from integration.harness import ANSWER_S_MAX, HOST, Cluster
 
 DOCS = Path(__file__).parents[2] / "docs"
 PAGES = [
@@ -21,7 +21,6 @@ PAGES = [
 ]
 WITHOUT_EXAMPLE = ("README", "failover", "replication")
 CONNECT = re.compile(r'(ConnectionParameters\()"localhost"')
-RUN_S_MAX = 30
 
 
 @pytest.fixture(scope="module")
@@ -55,7 +54,7 @@ def test_example_runs(cluster: Cluster, page: Path) -> None:
     env = os.environ | {"PATH": path, "WARREN_URL": f"http://{HOST}:{nodes[0].http}"}
     for _ in range(2):
         done = subprocess.run(
-            command, env=env, capture_output=True, text=True, timeout=RUN_S_MAX, check=False
+            command, env=env, capture_output=True, text=True, timeout=ANSWER_S_MAX, check=False
         )
         assert done.returncode == 0, done.stderr
         assert done.stdout.splitlines() == re.findall(r"# prints: (.*)", example)

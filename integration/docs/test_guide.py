@@ -18,7 +18,6 @@ from integration.links.proxy import Proxy
 ORDERS = 300
 QUEUE = "queues/%2F/orders"
 LANGUAGES = ["python", *(pytest.param(each, marks=pytest.mark.long) for each in ("javascript", "java", "go"))]
-pytestmark = pytest.mark.timeout(600)
 
 
 @dataclass(frozen=True)

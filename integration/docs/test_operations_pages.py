@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.pages import RUN_S_MAX, commands
+from integration.docs.pages import commands
 from integration.features.exported import EXPORTED
-from integration.harness import HOST, Cluster
+from integration.harness import ANSWER_S_MAX, HOST, Cluster
 
 PAGES = {
     "policies": commands("policies"),
@@ -34,6 +34,6 @@ def test_commands_of_a_page_succeed(tmp_path: Path, page: str) -> None:
             done = subprocess.run(
                 ["bash", "-euo", "pipefail", "-c", block],
                 cwd=tmp_path, env={**os.environ, "PATH": tools, "WARREN_URL": url},
-                capture_output=True, text=True, timeout=RUN_S_MAX, check=False,
+                capture_output=True, text=True, timeout=ANSWER_S_MAX, check=False,
             )  # fmt: skip
             assert done.returncode == 0, f"{block}{done.stderr}"

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from integration.harness import HOST, Node
+from integration.harness import ANSWER_S_MAX, HOST, Node
 from integration.libraries.runner import PROTON, STOMP_PY, install_package
 from integration.stream.clients import RSTREAM
 from integration.stream.cluster import StreamCluster, stream_port
@@ -20,9 +20,8 @@ PROGRAMS = {
     "stomp": (find_block("docs/stomp.md", "import stomp"), STOMP_PY),
     "stream-protocol": (find_block("docs/stream-protocol.md", "from rstream import"), RSTREAM),
 }
-RUN_S_MAX = 30
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 
 
 class OneNode(StreamCluster):
@@ -43,5 +42,5 @@ def test_first_program_publishes_and_consumes(node: Node, program: str, library:
     program = re.sub("|".join(ports), lambda port: str(ports[port[0]]), program).replace("127.0.0.1", HOST)
     env = {**os.environ, "PYTHONPATH": str(install_package(library))} if library else None
     for _ in range(2):
-        output = subprocess.check_output([sys.executable, "-c", program], env=env, timeout=RUN_S_MAX)
+        output = subprocess.check_output([sys.executable, "-c", program], env=env, timeout=ANSWER_S_MAX)
         assert output.decode() == f"{printed}\n"

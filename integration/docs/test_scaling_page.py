@@ -6,8 +6,6 @@ import signal
 import subprocess
 from pathlib import Path
 
-import pytest
-
 from integration.docs.pages import commands
 from integration.harness import HOST, claim_ports
 from integration.tools.dev import WARREN, Dev
@@ -15,7 +13,6 @@ from integration.tools.dev import WARREN, Dev
 RUN_S_MAX = 120
 
 
-@pytest.mark.timeout(300)
 def test_cluster_grows_to_five_nodes_and_shrinks_to_three(tmp_path: Path) -> None:
     lock, base = claim_ports(5)
     dev = Dev(tmp_path / "warren-data", base)

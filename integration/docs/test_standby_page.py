@@ -7,8 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from integration.docs.pages import commands
 from integration.harness import claim_ports
 from node.cli.dev.sites import FIRST_SITE, SECOND_SITE
@@ -28,7 +26,6 @@ def site_flags(data: Path, base: int) -> str:
     return f"--data {data} --amqp-port {base} --http-port {base + 1000} --cluster-port {base + 2000}"
 
 
-@pytest.mark.timeout(RUN_S_MAX + 30)
 def test_drill_switches_there_and_back_and_by_force(tmp_path: Path) -> None:
     (east_lock, east), (west_lock, west) = claim_ports(1), claim_ports(1)
     script = "".join(commands("standby"))

@@ -16,12 +16,14 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pika
+import pytest
 
-from integration.harness import HOST, exclusively, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, exclusively, wait_for
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
-ANSWER_S_MAX = 30.0
 LANGUAGES = ("py", "js")
+crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "py")])
+"""Every program runs, and each language talks to the other."""
 
 
 def install_modules() -> None:
@@ -51,7 +53,7 @@ def run(url: str, program: str, *arguments: str) -> str:
         env=environment(url),
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=ANSWER_S_MAX,
     )
     assert result.returncode == 0, result.stderr
     return result.stdout.strip()
@@ -107,8 +109,8 @@ class Watched:
     def __exit__(self, *_: object) -> None:
         wait_for(self._is_idle, ANSWER_S_MAX, every_s=0.005)  # a program acks just after it has printed
         self._process.terminate()
-        self._process.wait(10)
-        self._reader.join(10)
+        self._process.wait(ANSWER_S_MAX)
+        self._reader.join(ANSWER_S_MAX)
         assert self._process.stdout is not None
         self._process.stdout.close()
 
@@ -137,7 +139,7 @@ class Watched:
         finally:
             self._process.send_signal(signal.SIGCONT)
 
-    def is_silent(self, for_s: float = 0.5) -> bool:
+    def is_silent(self, for_s: float = 0.1) -> bool:
         """Whether nothing more comes."""
         time.sleep(for_s)
         return self._lines.empty()

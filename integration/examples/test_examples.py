@@ -8,7 +8,15 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run, twice
+from integration.examples.programs import (
+    LANGUAGES,
+    Watched,
+    crossed,
+    delete_queues,
+    install_modules,
+    run,
+    twice,
+)
 from integration.harness import Cluster, temporary_directory
 
 
@@ -34,19 +42,18 @@ def without_queues(urls: list[str]) -> None:
     delete_queues(urls[0], "orders.stock", "orders.payment", "orders.mail", "mail *.ko", "mail invoice.#")
 
 
-@pytest.mark.parametrize("sender", LANGUAGES)
-@pytest.mark.parametrize("receiver", LANGUAGES)
-def test_shop_gives_every_order_to_every_service(urls: list[str], sender: str, receiver: str) -> None:
+@crossed
+def test_shop_gives_every_order_to_every_service(urls: list[str], source: str, target: str) -> None:
     first, last = urls[0], urls[-1]
     services = ("stock", "payment", "mail")
     for _ in twice(first, *(f"orders.{service}" for service in services)):
-        started = [Watched(last, f"shop/service.{receiver}", service) for service in services]
+        started = [Watched(last, f"shop/service.{target}", service) for service in services]
         try:
             assert [f"{service} waits for orders" for service in services] == [each.first for each in started]
-            assert run(first, f"shop/order.{sender}", "두 개의 컵", "pot") == "ordered | 두 개의 컵 | pot"
+            assert run(first, f"shop/order.{source}", "두 개의 컵", "pot") == "ordered | 두 개의 컵 | pot"
             for service, each in zip(services, started, strict=True):
                 assert each.line() == f"{service} handles | 두 개의 컵 | pot"
-                assert each.is_silent(0.1)
+                assert each.is_silent()
         finally:
             for each in started:
                 each.__exit__()
@@ -61,43 +68,41 @@ def test_shop_keeps_orders_for_a_service_that_is_away(urls: list[str]) -> None:
             assert {service.first, service.line()} == {"stock waits for orders", "stock handles | later"}
 
 
-@pytest.mark.parametrize("sender", LANGUAGES)
-@pytest.mark.parametrize("receiver", LANGUAGES)
-def test_mail_is_written_by_the_worker_of_its_template(urls: list[str], sender: str, receiver: str) -> None:
+@crossed
+def test_mail_is_written_by_the_worker_of_its_template(urls: list[str], source: str, target: str) -> None:
     first, last = urls[0], urls[-1]
     for _ in twice(first, "mail *.ko", "mail invoice.#"):
         with (
-            Watched(first, f"mail/worker.{receiver}", "*.ko") as korean,
-            Watched(last, f"mail/worker.{receiver}", "invoice.#") as invoices,
+            Watched(first, f"mail/worker.{target}", "*.ko") as korean,
+            Watched(last, f"mail/worker.{target}", "invoice.#") as invoices,
         ):
             assert (korean.first, invoices.first) == ("waiting for *.ko", "waiting for invoice.#")
-            sent = run(last, f"mail/send.{sender}", "welcome.ko", "지우")
+            sent = run(last, f"mail/send.{source}", "welcome.ko", "지우")
             assert sent == "welcome.ko for 지우 is on its way"
             assert korean.line() == "지우님, 환영합니다!"
-            run(first, f"mail/send.{sender}", "invoice.ko", "민준")
+            run(first, f"mail/send.{source}", "invoice.ko", "민준")
             assert korean.line() == invoices.line() == "민준님, 청구서를 첨부합니다."
-            run(first, f"mail/send.{sender}", "invoice.en", "Ann")
+            run(first, f"mail/send.{source}", "invoice.en", "Ann")
             assert invoices.line() == "Dear Ann, your invoice is attached."
             assert korean.is_silent()
             # A template that no worker knows is rejected and not given to a worker for ever.
-            run(first, f"mail/send.{sender}", "farewell.ko", "Ann")
+            run(first, f"mail/send.{source}", "farewell.ko", "Ann")
             assert korean.is_silent()
 
 
-@pytest.mark.parametrize("sender", LANGUAGES)
-def test_mail_that_nobody_writes_comes_back(urls: list[str], sender: str) -> None:
+@pytest.mark.parametrize("source", LANGUAGES)
+def test_mail_that_nobody_writes_comes_back(urls: list[str], source: str) -> None:
     for _ in twice(urls[0]):
-        assert run(urls[0], f"mail/send.{sender}", "welcome.fr", "Zoé") == "nobody writes welcome.fr"
+        assert run(urls[0], f"mail/send.{source}", "welcome.fr", "Zoé") == "nobody writes welcome.fr"
 
 
-@pytest.mark.parametrize("sender", LANGUAGES)
-@pytest.mark.parametrize("receiver", LANGUAGES)
-def test_logs_are_routed_by_severity(urls: list[str], sender: str, receiver: str) -> None:
+@crossed
+def test_logs_are_routed_by_severity(urls: list[str], source: str, target: str) -> None:
     first, last = urls[0], urls[-1]
     for _ in twice(first):
         with (
-            Watched(last, f"logs/watch.{receiver}", "error", "warning") as serious,
-            Watched(first, f"logs/watch.{receiver}", "info") as chatty,
+            Watched(last, f"logs/watch.{target}", "error", "warning") as serious,
+            Watched(first, f"logs/watch.{target}", "info") as chatty,
         ):
             assert (serious.first, chatty.first) == ("watching error warning", "watching info")
             for severity, text in (
@@ -106,7 +111,7 @@ def test_logs_are_routed_by_severity(urls: list[str], sender: str, receiver: str
                 ("debug", "x"),
                 ("warning", "hot"),
             ):
-                run(first, f"logs/log.{sender}", severity, text)
+                run(first, f"logs/log.{source}", severity, text)
             assert [serious.line(), serious.line()] == ["error: disk is full", "warning: hot"]
             assert chatty.line() == "info: 사용자 로그인"
             assert serious.is_silent()

@@ -9,11 +9,16 @@ import pytest
 
 from bench.rabbitmq import Missing
 from integration.differential.brokers import rabbitmq
-from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run, twice
+from integration.examples.programs import (
+    LANGUAGES,
+    Watched,
+    crossed,
+    delete_queues,
+    install_modules,
+    run,
+    twice,
+)
 from integration.harness import Cluster, temporary_directory
-
-crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "py")])
-"""Every program runs, and each language talks to the other."""
 
 
 @pytest.fixture(scope="module", params=["warren", "rabbitmq"])
@@ -53,7 +58,7 @@ def test_hello(urls: tuple[str, str], source: str, target: str) -> None:
             assert receiver.line() == "received 안녕"
             run(first, f"tutorials/hello_send.{source}", "and another")
             assert receiver.line() == "received and another"
-            assert receiver.is_silent(0.1)
+            assert receiver.is_silent()
 
 
 @crossed
@@ -118,7 +123,7 @@ def test_direct_routes_by_key(urls: tuple[str, str], source: str, target: str) -
                 )
             assert [wet.line(), wet.line()] == ["received rain: today", "received snow: today"]
             assert cold.line() == "received snow: today"
-            assert wet.is_silent(0.1)
+            assert wet.is_silent()
 
 
 @crossed
@@ -141,7 +146,7 @@ def test_topic_routes_by_pattern(urls: tuple[str, str], source: str, target: str
                 "received garden.north.rain: now",
                 "received roof.north.wind: now",
             ]
-            assert garden.is_silent(0.1)
+            assert garden.is_silent()
 
 
 @crossed

@@ -4,11 +4,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from node.net.tls.ca import CertificateAuthority
 
 PROXY = "127.0.0.2"
-WAIT_S = 10.0
 
 
 class Broker(NamedTuple):
@@ -27,7 +26,7 @@ class Broker(NamedTuple):
             rows = self.node.api("GET", "connections")
             return next((row for row in rows if row["client_properties"].get("client_id") == client_id), None)
 
-        return wait_for(find, WAIT_S)
+        return wait_for(find, ANSWER_S_MAX)
 
 
 def listeners(protocol: str) -> tuple[str, ...]:

@@ -11,7 +11,7 @@ from bench.rabbitmq import Missing
 from integration.clients.blocking import Client
 from integration.differential.brokers import Address, rabbitmq
 from integration.features.exported import EXPORTED
-from integration.harness import HOST, Cluster, Node, temporary_directory, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, temporary_directory, wait_for
 from integration.helpers.failover_scenario import confirming
 
 LOGINS = (
@@ -29,7 +29,6 @@ PLUGINS = (
     "rabbitmq_shovel",
 )
 """Without them, RabbitMQ does not import what belongs to them."""
-START_S_MAX = 30.0
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +36,7 @@ def node() -> Iterator[Node]:
     """A node that imports the file at its start."""
     settings = {"definitions": str(EXPORTED), "link_targets": "none"}
     with temporary_directory() as directory, Cluster(directory, nodes=1, settings=settings) as cluster:
-        wait_for(lambda: len(cluster.nodes[0].api("GET", "queues")) > 1, START_S_MAX)
+        wait_for(lambda: len(cluster.nodes[0].api("GET", "queues")) > 1, ANSWER_S_MAX)
         yield cluster.nodes[0]
 
 
@@ -62,7 +61,6 @@ def test_rabbitmq_moves_to_warren(node: Node) -> None:
     assert plan["left_out"] == []
 
 
-@pytest.mark.timeout(240)
 def test_warren_moves_to_rabbitmq(node: Node) -> None:
     """RabbitMQ imports all that Warren exports, but for the policies of mirrored queues, which the export names."""
     with temporary_directory() as directory:

@@ -9,7 +9,7 @@ import pika
 import pytest
 from pika import frame, spec
 
-from integration.harness import HOST, Cluster, Node
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node
 from node.broker.events import ACTOR_HEADER, EVENT_EXCHANGE
 
 PROXY = "127.0.0.5"
@@ -26,7 +26,7 @@ def listen(channel: Any, *patterns: str) -> Events:
     channel.queue_declare("audit", durable=True)
     for pattern in patterns:
         channel.queue_bind("audit", EVENT_EXCHANGE, pattern)
-    deliveries = channel.consume("audit", auto_ack=True, inactivity_timeout=30)
+    deliveries = channel.consume("audit", auto_ack=True, inactivity_timeout=ANSWER_S_MAX)
     return ((method.routing_key, properties.headers) for method, properties, _ in deliveries)
 
 

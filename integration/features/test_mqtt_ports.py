@@ -10,8 +10,8 @@ import pytest
 from paho.mqtt.client import Client
 from paho.mqtt.enums import CallbackAPIVersion, MQTTProtocolVersion
 
-from integration.features.four_ports import PROXY, WAIT_S, Broker, listeners, running
-from integration.harness import HOST
+from integration.features.four_ports import PROXY, Broker, listeners, running
+from integration.harness import ANSWER_S_MAX, HOST
 
 SETTINGS = listeners("mqtt")
 
@@ -44,7 +44,7 @@ class Device(Client):
         return relayed
 
     def next_event(self) -> object:
-        return self.events.get(timeout=WAIT_S)
+        return self.events.get(timeout=ANSWER_S_MAX)
 
     @contextmanager
     def connected(self, broker: Broker, certified_user: str = "") -> Iterator[object]:

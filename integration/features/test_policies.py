@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 
 from integration.clients.blocking import Channel, Refused
-from integration.harness import Cluster, wait_for
-from integration.helpers.failover_scenario import ANSWER_S_MAX, confirming, connect, declare, drain, send
+from integration.harness import ANSWER_S_MAX, Cluster, wait_for
+from integration.helpers.failover_scenario import confirming, connect, declare, drain, send
 
 PATH = "policies/%2F/p"
 

@@ -6,10 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.nothing_lost import connected
-
-WAIT_S_MAX = 15
 
 
 def takes_connections(node: Node) -> bool:
@@ -33,22 +31,22 @@ def test_port_is_closed_until_the_retirement_is_cleared(tmp_path: Path, processe
                 channel.basic_publish("", "q", b"%d" % number)
             tags: list[int] = []
             channel.basic_consume("q", lambda _channel, method, *_message: tags.append(method.delivery_tag))
-            assert wait_for(lambda: len(tags) == 3, WAIT_S_MAX)
+            assert wait_for(lambda: len(tags) == 3, ANSWER_S_MAX)
             retired = pool.submit(node.api, "PUT", "standby/retirement", body)
-            assert wait_for(lambda: not takes_connections(node), WAIT_S_MAX)
+            assert wait_for(lambda: not takes_connections(node), ANSWER_S_MAX)
             channel.basic_ack(tags[1], multiple=True)
-            reason = channel.answers.get(timeout=WAIT_S_MAX)
+            reason = channel.answers.get(timeout=ANSWER_S_MAX)
             assert (reason.reply_code, "is retired" in reason.reply_text) == (320, True)
         assert retired.result()["is_final"]
         assert node.api("GET", "queues/%2F/q")["messages_ready"] == 1
 
         node.kill()
         node.start()
-        assert wait_for(lambda: node.api("GET", "standby")["role"] == "retired", WAIT_S_MAX)
+        assert wait_for(lambda: node.api("GET", "standby")["role"] == "retired", ANSWER_S_MAX)
         assert (takes_connections(node), node.status()["is_ready"]) == (False, False)
 
         node.api("DELETE", "standby/retirement")
         cluster.wait_ready()
-        assert wait_for(lambda: takes_connections(node), WAIT_S_MAX)
+        assert wait_for(lambda: takes_connections(node), ANSWER_S_MAX)
         with connected(node) as channel:
-            assert channel.take("q", 1, WAIT_S_MAX) == [b"2"]
+            assert channel.take("q", 1, ANSWER_S_MAX) == [b"2"]

@@ -14,12 +14,10 @@ from bench.rabbitmq import Missing
 from integration.backup.commands import succeed
 from integration.clients.blocking import Client
 from integration.differential.brokers import rabbitmq
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.helpers.failover_scenario import confirming
 from tests.docs.manual import find_block
 from tests.links.managed import numbered, value_of
-
-WAIT_S = 60
 
 
 def shovel(node: Node, name: str, **keys: object) -> None:
@@ -30,7 +28,7 @@ def await_links(node: Node, field: str, *values: object) -> None:
     def shown() -> tuple[object, ...]:
         return tuple(row[field] for row in node.api("GET", "links"))
 
-    assert wait_for(lambda: shown() == values, WAIT_S), node.api("GET", "links")
+    assert wait_for(lambda: shown() == values, ANSWER_S_MAX), node.api("GET", "links")
 
 
 def publish(port: int, exchange: str, key: str, bodies: list[bytes]) -> None:
@@ -88,7 +86,7 @@ def test_a_shovel_moves_its_count_although_its_node_is_killed(tmp_path: Path) ->
             first.api("PUT", f"queues/%2F/{queue}", {"durable": True})
         publish(first.amqp, "", "in", numbered(1500))
         shovel(first, "once", src_delete_after=1000, src_prefetch_count=2)
-        assert wait_for(lambda: any(row["forwarded"] for row in first.api("GET", "links")), WAIT_S)
+        assert wait_for(lambda: any(row["forwarded"] for row in first.api("GET", "links")), ANSWER_S_MAX)
         (row,) = first.api("GET", "links")
         cluster[row["node"]].kill()
         assert row["remaining"] > 0
@@ -112,10 +110,12 @@ def test_restarts_neither_double_a_shovel_nor_revive_one(tmp_path: Path) -> None
             cluster.restart(node)
         await_links(first, "forwarded", 150)
         assert take(first, "out") == 3 * numbered(50)
-        owner = cluster[wait_for(lambda: first.api("GET", "links")[0]["node"], WAIT_S)]
+        owner = cluster[wait_for(lambda: first.api("GET", "links")[0]["node"], ANSWER_S_MAX)]
         other = next(node for node in cluster.nodes if node is not owner)
         other.api("DELETE", "shovels/vhost/%2F/tap")
-        assert wait_for(lambda: [queue["name"] for queue in first.api("GET", "queues")] == ["out"], WAIT_S)
+        assert wait_for(
+            lambda: [queue["name"] for queue in first.api("GET", "queues")] == ["out"], ANSWER_S_MAX
+        )
 
 
 @pytest.mark.long

@@ -9,8 +9,7 @@ from typing import Any
 import pika
 import pytest
 
-from integration.harness import Cluster, wait_for
-from node.session.monitoring.stats import STUCK_MS
+from integration.harness import ANSWER_S_MAX, READY_S_MAX, Cluster, wait_for
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -18,7 +17,9 @@ JOBS_S = {"healthy": 0.02, "slow": 1.5, "stuck": None}
 
 
 @contextmanager
-def _workers(cluster: Cluster, prefix: str, until: dict[str, str]) -> Iterator[dict[str, Any]]:
+def _workers(
+    cluster: Cluster, prefix: str, stuck_after_ms: int, until: dict[str, str]
+) -> Iterator[dict[str, Any]]:
     """Runs the workers, each at a node of its own, until they have these states. Yields their rows by name.
 
     Read their times before they close: pika then rejects what it has not dispatched, and a rejection is timed too.
@@ -30,7 +31,8 @@ def _workers(cluster: Cluster, prefix: str, until: dict[str, str]) -> Iterator[d
             parameters.client_properties = {"connection_name": name}
             connection = stack.enter_context(pika.BlockingConnection(parameters))
             channel, queue = connection.channel(), f"{prefix}.{name}"
-            channel.queue_declare(queue, durable=True)
+            arguments = {"x-stuck-after": stuck_after_ms} if job_s is None else {}
+            channel.queue_declare(queue, durable=True, arguments=arguments)
             channel.basic_qos(prefetch_count=1)
 
             def take(
@@ -59,14 +61,16 @@ def _workers(cluster: Cluster, prefix: str, until: dict[str, str]) -> Iterator[d
             ]
             return rows if is_reached else None
 
-        wait_for(look, STUCK_MS / 1000 + 60)
+        assert wait_for(look, READY_S_MAX)
         listed = json.loads(cluster.nodes[0].command("consumers", "--json").stdout)
         yield {row["client_name"]: row for row in listed}
 
 
 def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
-    """Within a minute, one that acks nothing is only slow."""
-    with _workers(cluster, "quick", {"healthy": "healthy", "slow": "slow", "stuck": "slow"}) as rows:
+    """Until it counts as stuck, one that acks nothing is only slow."""
+    with _workers(
+        cluster, "quick", 3_600_000, {"healthy": "healthy", "slow": "slow", "stuck": "slow"}
+    ) as rows:
         healthy = cluster.nodes[0].api("GET", "queues/%2F/quick.healthy")
         slow = cluster.nodes[0].api("GET", "queues/%2F/quick.slow")
     assert (rows["stuck"]["ack_rate"], rows["stuck"]["oldest_unacked_ms"] >= 1_000) == (0, True)
@@ -77,7 +81,7 @@ def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
 
 @pytest.mark.long
 def test_stuck_worker_comes_first(cluster: Cluster) -> None:
-    with _workers(cluster, "long", {name: name for name in JOBS_S}) as rows:
+    with _workers(cluster, "long", 2_000, {name: name for name in JOBS_S}) as rows:
         assert (next(iter(rows)), rows["stuck"]["state_reason"]) == ("stuck", "no_acks")
 
 
@@ -95,7 +99,9 @@ def test_length_limit_holds_for_a_consumer_that_stops_reading(cluster: Cluster, 
         paused.channel().basic_consume(queue, lambda *delivery: got.append(delivery[3][0]), auto_ack=auto_ack)
         for number in range(count):
             channel.basic_publish("", queue, bytes([number]) * 500_000)
-        assert wait_for(lambda: channel.queue_declare(queue, passive=True).method.message_count == 3, 30)
-        assert wait_for(lambda: paused.process_data_events(0.1) or count - 1 in got, 30)
+        assert wait_for(
+            lambda: channel.queue_declare(queue, passive=True).method.message_count == 3, ANSWER_S_MAX
+        )
+        assert wait_for(lambda: paused.process_data_events(0.1) or count - 1 in got, ANSWER_S_MAX)
         channel.queue_delete(queue)
     assert (got, len(got) < count // 2) == ([*range(len(got) - 3), count - 3, count - 2, count - 1], True)

@@ -9,8 +9,8 @@ from urllib.parse import quote
 import pytest
 from websockets.exceptions import InvalidStatus
 
-from integration.features.four_ports import PROXY, WAIT_S, Broker, running
-from integration.harness import HOST
+from integration.features.four_ports import PROXY, Broker, running
+from integration.harness import ANSWER_S_MAX, HOST
 from integration.helpers.raw_stomp import RawStomp, stomp_over
 from tests.protocols.amqp10.client import Client
 
@@ -96,7 +96,7 @@ def test_page_of_another_host_must_be_listed(broker: Broker) -> None:
 def test_amqp_1_0_logs_in_by_certificate_behind_a_proxy(broker: Broker) -> None:
     tls = ssl.create_default_context(cafile=broker.ca.file)
     tls.load_cert_chain(*broker.ca.make("mia"))
-    plain = socket.create_connection((HOST, broker.amqps), WAIT_S, (PROXY, 0))
+    plain = socket.create_connection((HOST, broker.amqps), ANSWER_S_MAX, (PROXY, 0))
     plain.sendall(f"PROXY TCP4 192.0.2.7 {HOST} 4000 {broker.amqps}\r\n".encode())
     client = Client()
     client.log_in("EXTERNAL", b"")

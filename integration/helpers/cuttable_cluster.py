@@ -18,13 +18,15 @@ NETLINK_SOCK_DIAG, SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST = 4, 20, 1
 class CuttableCluster(Cluster):
     """The nodes reach each other through forwarders, which hold back all bytes from and to a node that is cut off."""
 
-    def __init__(self, directory: Path, *, nodes: int = 3) -> None:
+    def __init__(
+        self, directory: Path, *, nodes: int = 3, settings: Mapping[str, object] | None = None
+    ) -> None:
         self._listeners = {f"n{i + 1}": socket.create_server((HOST, 0)) for i in range(nodes)}
         self._reachable = {name: asyncio.Event() for name in self._listeners}
         for event in self._reachable.values():
             event.set()
         self._ends: dict[int | None, list[Node]] = {}  # by the inode of the caller's socket
-        super().__init__(directory, nodes=nodes, is_relayed=False)
+        super().__init__(directory, nodes=nodes, settings=settings, is_relayed=False)
         self._loop = asyncio.new_event_loop()
         self._ended = asyncio.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)

@@ -12,12 +12,11 @@ import pika.exceptions
 import pytest
 
 from integration.clients.blocking import Channel, Client
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_client import BODY, Raw, content, frame, method, publish
 
 SHARDS = 2
 """More than one, so that dead letters go from one to another."""
-ANSWER_S_MAX = 30.0
 WAIT_MS = 8000
 """Times to live, delays and timeouts: they begin before the first kill, and end after it."""
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, Node, claim_ports, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Node, claim_ports, wait_for
 from node.net.tls.ca import CertificateAuthority
 from tests.docs.manual import find_block
 
@@ -37,7 +37,7 @@ def nginx(server: str, nodes: Sequence[Node], folder: Path) -> Iterator[int]:
     file = write_configuration(server, folder)
     with lock, subprocess.Popen([str(NGINX), "-e", "stderr", "-c", file]) as process:
         try:
-            wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, 30)
+            wait_for(lambda: (folder / "pid").exists() or process.poll() is not None, ANSWER_S_MAX)
             assert process.poll() is None
             yield port
         finally:

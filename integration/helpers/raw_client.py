@@ -5,7 +5,7 @@ import struct
 import time
 from dataclasses import dataclass
 
-from integration.harness import HOST, Node
+from integration.harness import ANSWER_S_MAX, HOST, Node
 
 HEADER = b"AMQP\x00\x00\x09\x01"
 METHOD, CONTENT, BODY, HEARTBEAT = 1, 2, 3, 8
@@ -46,7 +46,7 @@ class Close:
 class Raw:
     """One socket."""
 
-    def __init__(self, node: Node, timeout_s: float = 20.0) -> None:
+    def __init__(self, node: Node, timeout_s: float = ANSWER_S_MAX) -> None:
         self.socket = socket.create_connection((HOST, node.amqp), timeout_s)
         self._rest = b""
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from websockets.sync.client import connect
 
-WAIT_S = 30.0
+from integration.harness import ANSWER_S_MAX
 
 
 class RawStomp:
@@ -39,8 +39,8 @@ def stomp_over(
     """Takes over a socket that is connected to 127.0.0.1."""
     if is_web:
         with connect(f"{'wss' if tls else 'ws'}://127.0.0.1/ws", sock=sock, ssl=tls, origin=origin) as web:
-            yield RawStomp(web.send, lambda: web.recv(WAIT_S, decode=False))
+            yield RawStomp(web.send, lambda: web.recv(ANSWER_S_MAX, decode=False))
     else:
-        sock.settimeout(WAIT_S)
+        sock.settimeout(ANSWER_S_MAX)
         with tls.wrap_socket(sock, server_hostname="127.0.0.1") if tls else sock as stream:
             yield RawStomp(stream.sendall, lambda: stream.recv(1 << 16))

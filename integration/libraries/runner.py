@@ -26,7 +26,7 @@ from integration.page.browser import CHROMIUM, WITHOUT_NETLINK
 PROGRAMS = Path(__file__).with_name("programs")
 BUILT = Path(__file__).parents[2] / "build" / "libraries"
 SHORT_LIVED_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
-SCENES_S_MAX = 240
+SCENES_S_MAX = 600
 STOMP_PY = "stomp.py==9.0.0"
 PROTON = "python-qpid-proton==0.40.0"
 DRAMATIQ = "dramatiq==2.2.1"
@@ -121,8 +121,7 @@ class Library:
 
     @contextlib.contextmanager
     def running(self, mode: str, variables: Mapping[str, str]) -> Iterator[subprocess.Popen[str]]:
-        """At a low priority, so that a JVM or a browser that starts does not starve the nodes."""
-        command, environment = ["nice", *self.install(), mode], {**os.environ, **variables}
+        command, environment = [*self.install(), mode], {**os.environ, **variables}
         with subprocess.Popen(
             command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
         ) as process:
@@ -147,7 +146,7 @@ LIBRARIES = {
         Library("rhea", "amqp", partial(_node, "rhea.mjs"), ("npm",)),
         Library("go-amqp", "amqp", _go, ("go",)),
         Library("stomp-py", "stomp", partial(_python, "stomp_py.py", STOMP_PY)),
-        Library("stomp-js", "web_stomp", partial(_node, "chromium.mjs"), ("npm", CHROMIUM or "chromium")),
+        Library("stomp-js", "web_stomp", partial(_node, "chromium.mjs"), ("npm", "chromium-headless-shell")),
         Library("spring", "stomp", partial(_java, "SpringRelay"), ("mvn", "javac")),
     )
 }

@@ -67,7 +67,10 @@ def checked_scene(directory: Path, names: Iterable[str], *, nodes: int) -> Itera
         pytest.skip(f"not installed: {missing}")
     for load in loads:
         LIBRARIES[load.name].install()
-    with CuttableStompCluster(directory, nodes=nodes) as cluster, contextlib.ExitStack() as stack:
+    with (
+        CuttableStompCluster(directory, nodes=nodes, settings={"shards": nodes}) as cluster,
+        contextlib.ExitStack() as stack,
+    ):
         for load in loads:
             library = LIBRARIES[load.name]
             declare_queues(cluster.nodes[0], load.name)
@@ -86,7 +89,6 @@ def checked_scene(directory: Path, names: Iterable[str], *, nodes: int) -> Itera
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)
 def test_nothing_is_lost_when_a_node_is_cut_off_or_killed(tmp_path: Path) -> None:
     with checked_scene(tmp_path, ("rhea", "stomp-py"), nodes=3) as scene:
         scene.fail_node_of_each(scene.cluster.cut_off, scene.cluster.reconnect)
@@ -94,8 +96,7 @@ def test_nothing_is_lost_when_a_node_is_cut_off_or_killed(tmp_path: Path) -> Non
 
 
 @pytest.mark.long
-@pytest.mark.alone
-@pytest.mark.timeout(900)
+@pytest.mark.alone  # its nodes and clients keep two cores busy
 def test_nothing_is_lost_on_five_nodes(tmp_path: Path) -> None:
     with checked_scene(tmp_path, LIBRARIES, nodes=5) as scene:
         cluster = scene.cluster

@@ -135,7 +135,6 @@ def publish_through_kills(program: Program, cluster: Cluster, kills: int, batch:
     return range(kills * batch)
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize(
     ("name", "kills", "batch"),
     [

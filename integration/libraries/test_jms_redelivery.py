@@ -14,7 +14,6 @@ POISON_EVERY = 10
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize(("scene", "count"), SCENES.items())
 def test_only_poison_messages_are_discarded(cluster: StompCluster, scene: str, count: int) -> None:
     if JMS_REDELIVERY.missing_tools:

@@ -8,7 +8,6 @@ from integration.libraries.runner import LIBRARIES, declare_queues
 QUICK = ("rhea", "stomp-py")
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.long) for name in LIBRARIES]
 )

@@ -13,7 +13,7 @@ from integration.libraries.runner import SPRING_AMQP, SPRING_AMQP_LOAD
 from integration.libraries.spring import variables
 from integration.stream.cluster import StreamCluster
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.long
 
 DURABLE = "shared", "exclusive", "transacted", "stream", "amqp10"
 TEMPORARY = "anonymous", "auto-delete"

@@ -51,7 +51,6 @@ def node_of_listener(cluster: Cluster) -> Node | None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_nothing_is_lost_and_no_rollback_is_seen(tmp_path: Path) -> None:
     if SPRING_JMS.missing_tools:
         pytest.skip(f"not installed: {SPRING_JMS.missing_tools}")

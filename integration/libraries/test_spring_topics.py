@@ -52,7 +52,6 @@ class Programs:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_durable_subscribers_miss_nothing(tmp_path: Path) -> None:
     if SPRING_TOPICS.missing_tools:
         pytest.skip(f"not installed: {SPRING_TOPICS.missing_tools}")

@@ -3,10 +3,8 @@
 import os
 from typing import Any
 
-from integration.harness import Node, wait_for
+from integration.harness import ANSWER_S_MAX, Node, wait_for
 from integration.nothing_lost import connected
-
-WAIT_S_MAX = 30
 
 
 def await_link(node: Node, name: str, **fields: object) -> Any:
@@ -14,7 +12,7 @@ def await_link(node: Node, name: str, **fields: object) -> Any:
         rows = node.api("GET", "links")
         return next((row for row in rows if row["name"] == name and fields.items() <= row.items()), None)
 
-    row = wait_for(find, WAIT_S_MAX)
+    row = wait_for(find, ANSWER_S_MAX)
     assert row, node.api("GET", "links")
     return row
 

@@ -11,12 +11,12 @@ import pika
 import pytest
 
 from bench.rabbitmq import Missing
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.links.amqp10_messages import LARGE_BYTES, assert_unchanged, number_of, receive, sample, send
 from integration.links.amqp10_peers import SMALL, ArtemisPeer, Peer, RabbitMqPeer, running
 from integration.links.numbered_queue import QUEUE
 from integration.links.proxy import Proxy
-from integration.links.shovels import WAIT_S_MAX, await_link
+from integration.links.shovels import await_link
 from integration.links.under_faults import FAULTS, HEARTBEAT_S, Amqp091Side, Trial, judge
 from integration.nothing_lost import connected
 from node.protocols.amqp10.wire.sections import (
@@ -30,7 +30,6 @@ from node.protocols.amqp10.wire.sections import (
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.timeout(600),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
 both_ways = pytest.mark.parametrize("route", ["to", "from"], indirect=True)
@@ -177,7 +176,7 @@ def test_an_exchange_routes_by_application_properties(route: Route) -> None:
 def test_a_shovel_that_deletes_itself_leaves_the_rest(route: Route, count: int) -> None:
     send(*route.ends[0], map(sample, range(30)))
     route.start(src_delete_after=count)
-    assert wait_for(lambda: not route.node.api("GET", "parameters/shovel"), WAIT_S_MAX), route.row()
+    assert wait_for(lambda: not route.node.api("GET", "parameters/shovel"), ANSWER_S_MAX), route.row()
     send(*route.ends[1], [sample(99)])
     assert list(map(number_of, receive(*route.ends[1], count + 1))) == [*range(count), 99]
     assert list(map(number_of, receive(*route.ends[0], 30 - count))) == [*range(count, 30)]
@@ -187,7 +186,7 @@ def test_a_shovel_that_deletes_itself_leaves_the_rest(route: Route, count: int) 
 def test_queue_length_moves_what_waits(route: Route) -> None:
     send(*route.ends[0], map(sample, range(30)))
     route.start(src_delete_after="queue-length")
-    assert wait_for(lambda: not route.node.api("GET", "parameters/shovel"), WAIT_S_MAX), route.row()
+    assert wait_for(lambda: not route.node.api("GET", "parameters/shovel"), ANSWER_S_MAX), route.row()
     assert _checked_numbers(receive(*route.ends[1], 30)) == [*range(30)]
     assert not route.peer.declare(route.name)
 
@@ -236,7 +235,7 @@ def test_a_selector_leaves_the_other_messages(route: Route) -> None:
     send(*route.ends[0], map(sample, range(5)))
     route.start(src_consumer_args={"apache.org:selector-filter:string": "number > 2"})
     assert _checked_numbers(receive(*route.ends[1], 2)) == [3, 4]
-    assert wait_for(lambda: route.peer.declare(route.name) == 3, WAIT_S_MAX)
+    assert wait_for(lambda: route.peer.declare(route.name) == 3, ANSWER_S_MAX)
 
 
 @pushed

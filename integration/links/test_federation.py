@@ -17,13 +17,12 @@ import pytest
 from bench.rabbitmq import Missing
 from integration.clients.blocking import Client
 from integration.differential.brokers import MANAGEMENT_OFFSET, rabbitmq
-from integration.harness import HOST, Cluster, Node, temporary_directory, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, temporary_directory, wait_for
 from tests.docs.manual import find_block
 
-WAIT_S_MAX = 60
 ALL = dict.fromkeys(("configure", "write", "read"), ".*")
 SETTINGS = {"shards": 3, "link_targets": HOST}
-WITH_RABBITMQ = [pytest.mark.long, pytest.mark.timeout(300)]
+WITH_RABBITMQ = [pytest.mark.long]
 
 
 class Site:
@@ -87,7 +86,7 @@ class Site:
 
 
 def expect(read, value):
-    assert wait_for(lambda: read() == value, WAIT_S_MAX), f"{read()} is not {value}"
+    assert wait_for(lambda: read() == value, ANSWER_S_MAX), f"{read()} is not {value}"
 
 
 @contextmanager
@@ -209,7 +208,6 @@ def test_a_ring_has_no_loop(site, names):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_warrens_of_one_name_reach_each_other_through_rabbitmq(site):
     sites = one, hub, other = [site(name, "same") for name in ("warren1", "rabbitmq", "warren2")]
     for each, name in ((one, "one"), (other, "other")):
@@ -284,7 +282,6 @@ def test_a_policy_is_validated_and_reaches_no_foreign_vhost(site):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("name", ["shared.x", "shared.q"])
 def test_another_node_takes_over_from_a_killed_owner(broker, tmp_path, name):
     with Cluster(tmp_path, 3, SETTINGS) as cluster, ExitStack() as stack:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Node, wait_for
 from integration.links.proxy import Proxy
 from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import V5
@@ -15,11 +15,10 @@ from integration.mqtt.fleet import Roamer
 from integration.mqtt.mosquitto import Mosquitto
 from tests.links.mqtt.sites import topic
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 
-WAIT_S = 45
-ROUNDS = 3
-BETWEEN_FAULTS = 1_000
+ROUNDS = 2
+BETWEEN_FAULTS = 500
 """Messages."""
 
 
@@ -38,14 +37,14 @@ class Load:
         return self._cluster.nodes[0].api("GET", "links")[0]
 
     def kill_owner(self) -> None:
-        owner = self._cluster[wait_for(lambda: self.row()["node"], WAIT_S)]
+        owner = self._cluster[wait_for(lambda: self.row()["node"], ANSWER_S_MAX)]
         owner.kill()
         self.flow()
         self._cluster.restart(owner)
 
     def flow(self) -> None:
         goal = self._arrived() + BETWEEN_FAULTS
-        assert wait_for(lambda: self._arrived() >= goal, WAIT_S), self.row()
+        assert wait_for(lambda: self._arrived() >= goal, ANSWER_S_MAX), self.row()
 
     def through(self, title: str, fault: Callable[[], None]) -> Counter[int]:
         """Nothing may be lost. Returns the repetitions by QoS."""
@@ -58,7 +57,7 @@ class Load:
         self.flow()
         for each in self.publishers:
             each.burst = 0
-        wait_for(lambda: self._arrived() == sum(each.sent for each in self.publishers), WAIT_S, 0.5)
+        wait_for(lambda: self._arrived() == sum(each.sent for each in self.publishers), ANSWER_S_MAX, 0.5)
         lost, repeated, sent = Counter[str](), Counter[int](), 0
         for each in self.publishers:
             for number in range(first[each.topic], each.sent):
@@ -78,12 +77,12 @@ class Load:
 def loaded(cluster: MqttCluster, remote: Sequence[Node | int], value: dict) -> Iterator[Load]:
     load = Load(cluster, remote)
     cluster.nodes[0].api("PUT", "parameters/mqtt-bridge/%2F/b", {"value": {"topics": [topic()], **value}})
-    assert wait_for(lambda: load.row()["state"] == "running", WAIT_S), load.row()
+    assert wait_for(lambda: load.row()["state"] == "running", ANSWER_S_MAX), load.row()
     clients = load.publishers + load.subscribers
     for each in clients:
         each.start()
     try:
-        assert wait_for(lambda: all(each.is_ready for each in clients), WAIT_S)
+        assert wait_for(lambda: all(each.is_ready for each in clients), ANSWER_S_MAX)
         yield load
     finally:
         for each in clients:

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from integration.harness import HOST, Cluster, Node, wait_for
-from integration.links.shovels import WAIT_S_MAX, await_link, fill, shovel
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
+from integration.links.shovels import await_link, fill, shovel
 from integration.nothing_lost import connected
 from node.cli.main import main
 from node.management.alarms.links import STALLED_S_MAX
@@ -61,7 +61,7 @@ def test_blocked_shovel_shows_its_lag_and_its_reason(node: Node, warren: Warren)
     reason = await_link(node, name, state="blocked", lag=3)["reason"]
     assert re.search(rf"blocked +0.0 +3 +0 +{re.escape(reason)}", warren("links"))
     assert {"state": "blocked", "lag_messages": 3}.items() <= metrics_of(node, name).items()
-    assert wait_for(lambda: reason in node.log(), WAIT_S_MAX)
+    assert wait_for(lambda: reason in node.log(), ANSWER_S_MAX)
     warren(f"links pause '{name}'")
     await_link(node, name, state="paused")
     assert re.search(r"paused +0.0 +3 +0", warren("links"))
@@ -76,7 +76,7 @@ def test_refused_target_is_named_without_its_password(node: Node, warren: Warren
     (tmp_path / "uri").write_text(f"amqp://u:hush@{HOST}:{node.amqp}\r\n\r\n", "utf-8-sig")
     warren(f"links add-shovel far --from-queue far --to @{tmp_path}/uri")
     assert "link_targets" in await_link(node, "far", state="failed")["reason"]
-    assert wait_for(lambda: "link_targets" in node.log(), WAIT_S_MAX)
+    assert wait_for(lambda: "link_targets" in node.log(), ANSWER_S_MAX)
     assert "hush" not in warren("links") + warren("links show far") + warren("links --json") + node.log()
 
 
@@ -88,7 +88,7 @@ def test_bridge_needs_no_port_for_mqtt(node: Node, warren: Warren) -> None:
     await_link(node, "up", state="running")
     with connected(node) as channel:
         channel.basic_publish("amq.topic", "heat.1", b"21")
-    assert wait_for(lambda: node.api("GET", "queues/cloud/heat")["messages"] == 1, WAIT_S_MAX)
+    assert wait_for(lambda: node.api("GET", "queues/cloud/heat")["messages"] == 1, ANSWER_S_MAX)
 
 
 def test_an_address_makes_an_end_speak_amqp10(node: Node, warren: Warren) -> None:
@@ -142,7 +142,7 @@ def test_local_end_obeys_the_quota_of_its_vhost(node: Node, warren: Warren) -> N
         fill(node, "big", 1, 2000)
         return "blocks its publishers" in await_link(node, "big")["reason"]
 
-    assert wait_for(is_blocked, WAIT_S_MAX)
+    assert wait_for(is_blocked, ANSWER_S_MAX)
     node.api("DELETE", "vhost-limits/small/max-stored-bytes")
     await_link(node, "big", state="running", lag=0)
 
@@ -162,7 +162,7 @@ def test_node_that_stops_finishes_what_its_link_has_sent_over_tls(tmp_path: Path
         fill(node, "in", count)
         uri = f"amqps://{address}?cacertfile={authority.file}"
         shovel(node, "in", dest_uri=uri, dest_queue="out", src_prefetch_count=2)
-        assert wait_for(lambda: await_link(node, "in")["forwarded"], WAIT_S_MAX)
+        assert wait_for(lambda: await_link(node, "in")["forwarded"], ANSWER_S_MAX)
         assert node.stop() == 0
         cluster.restart(node)
         await_link(node, "in", forwarded=count, doubtful=0, lag=0)
@@ -171,7 +171,6 @@ def test_node_that_stops_finishes_what_its_link_has_sent_over_tls(tmp_path: Path
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_alarm_of_a_node_with_two_processes_blocks_nobody(tmp_path: Path) -> None:
     with Cluster(tmp_path, nodes=1, settings={"processes": 2}) as cluster:
         node, names = cluster.nodes[0], [f"s{number}" for number in range(12)]
@@ -179,13 +178,13 @@ def test_alarm_of_a_node_with_two_processes_blocks_nobody(tmp_path: Path) -> Non
             fill(node, name, 1)
             shovel(node, name, dest_exchange="amq.fanout")
         assert wait_for(lambda: node.metric("warren_links_stalled") == len(names), 3 * STALLED_S_MAX, 1)
-        assert wait_for(lambda: "alarm link_stalled" in node.log(), WAIT_S_MAX)
+        assert wait_for(lambda: "alarm link_stalled" in node.log(), ANSWER_S_MAX)
         assert all(metrics_of(node, name)["state"] == "blocked" for name in names)
         assert node.command("links").stdout.count("blocked, stalled") == len(names)
         assert node.metric("warren_alarm") == node.metric("warren_ready") == 1
         fill(node, "all", 1)
         node.api("POST", "bindings/%2F/e/amq.fanout/q/all", {})
-        assert wait_for(lambda: not node.metric("warren_alarm"), WAIT_S_MAX)
+        assert wait_for(lambda: not node.metric("warren_alarm"), ANSWER_S_MAX)
         assert node.api("GET", "queues/%2F/all")["messages"] == 1 + len(names)
         assert node.stop() == 0
         assert "Traceback" not in node.log()

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from integration.harness import HOST, Cluster, Node
-from integration.links.shovels import WAIT_S_MAX, await_link
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node
+from integration.links.shovels import await_link
 
 KINDS = ("shovel", "federation-upstream", "mqtt-bridge")
 
@@ -51,6 +51,6 @@ def test_link_reaches_loopback_once_an_administrator_has_set_it(node: Node, kind
             service.accept()
 
         node.api("PUT", path, body)
-        service.settimeout(WAIT_S_MAX)
+        service.settimeout(ANSWER_S_MAX)
         service.accept()[0].close()
         node.api("DELETE", path)

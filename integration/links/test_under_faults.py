@@ -30,7 +30,6 @@ def test_each_message_reaches_another_cluster_once_and_in_order(
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("route", ["from-rabbitmq", "to-rabbitmq"])
 def test_no_message_is_lost_or_overtaken_with_rabbitmq(route: str, tmp_path: Path) -> None:
     try:

@@ -27,6 +27,7 @@ from integration.links.proxy import Proxy
 ROUTES = ("pull", "push", "from-rabbitmq", "to-rabbitmq")
 FAULTS = ("kill_owner", "lose_answers", "kill_remote", "cut", "kill_local", "stall", "freeze_owner")
 """Methods of `Trial`."""
+SETTINGS = {"shards": 3}
 HEARTBEAT_S = 3
 UNANSWERED_S = 0.3
 PROGRESS_S_MAX = 180.0
@@ -245,9 +246,9 @@ def trial(route: str, directory: Path) -> Iterator[Trial]:
             stack.callback(ports.release)
             remote = stack.enter_context(RabbitMq(directory / "remote", nodes=1, ports_from=ports.base + 10))
         else:
-            remote = stack.enter_context(Cluster(directory / "remote", name="remote"))
+            remote = stack.enter_context(Cluster(directory / "remote", settings=SETTINGS, name="remote"))
         proxy = stack.enter_context(Proxy(_ports(remote)))
-        local = stack.enter_context(Cluster(directory / "local", name="local"))
+        local = stack.enter_context(Cluster(directory / "local", settings=SETTINGS, name="local"))
         yield Trial(
             Amqp091Side(local), Amqp091Side(remote), proxy, is_pulled=route in ("pull", "from-rabbitmq")
         )

@@ -2,7 +2,7 @@
 
 from amqp import Message
 
-from integration.harness import Node
+from integration.harness import ANSWER_S_MAX, Node
 from integration.migration.manual import channel_to
 
 BODY_BYTES = 256
@@ -22,5 +22,5 @@ def take(node: Node, queue: str) -> list[int]:
         count = channel.queue_declare(queue, passive=True).message_count
         channel.basic_consume(queue, no_ack=True, callback=note)
         while len(numbers) < count:
-            channel.connection.drain_events(timeout=60)
+            channel.connection.drain_events(timeout=ANSWER_S_MAX)
     return numbers

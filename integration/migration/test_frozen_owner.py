@@ -24,7 +24,6 @@ QUEUES = {
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_no_message_is_overtaken(tmp_path: Path) -> None:
     """RabbitMQ drops the connections of AMQP 1.0 later than the others, as it does by default."""
     with (

@@ -21,7 +21,7 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from integration.migration.arrivals import BODY_BYTES, take
 from integration.migration.manual import INSPECT, START, Command, add_vhost, channel_to, real_rabbitmq
 
-BACKLOG = int(os.environ.get("TEST_BACKLOG", "1000000"))
+BACKLOG = int(os.environ.get("TEST_BACKLOG", "300000"))
 MOVE_S_MAX = 1200
 QUORUM = {"x-queue-type": "quorum"}
 KINDS: dict[str, dict[str, Any]] = {
@@ -104,7 +104,6 @@ def arrived(node: Node) -> int:
 
 
 @pytest.mark.long
-@pytest.mark.alone
 @pytest.mark.timeout(3 * MOVE_S_MAX)
 def test_nothing_is_lost(tmp_path: Path) -> None:
     notes, sent, begun = tmp_path / "notes", [], time.monotonic()

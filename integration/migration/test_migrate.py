@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 from amqp import Message
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.migration.manual import (
     BACK,
     EVERYTHING,
@@ -30,7 +30,6 @@ from integration.migration.manual import (
 from node.cli.migrate.probe import PIPELINED_MAX, Probe
 from node.links.uri import Uri
 
-pytestmark = pytest.mark.timeout(300)
 STREAM = {"x-queue-type": "stream"}
 PROPERTIES = {
     "user_id": "anna",
@@ -187,7 +186,7 @@ def read_stream(node: Node, name: str) -> list[Message]:
     with channel_to(node, "shop") as channel:
         channel.basic_consume(name, no_ack=True, callback=messages.append, arguments={"x-stream-offset": 0})
         while len(messages) < count:
-            channel.connection.drain_events(timeout=60)
+            channel.connection.drain_events(timeout=ANSWER_S_MAX)
     return messages
 
 
@@ -212,7 +211,7 @@ def test_stream_is_copied_once_through_kills(old: Node, shop: None, tmp_path: Pa
             channel.basic_publish(Message(str(number)), "", "audit")
             if number % 1000 == 0:  # this client gives up on a socket that is not read for a second
                 channel.queue_declare("audit", passive=True)
-        assert wait_for(lambda: ready(old, "audit") == [count], 60, 1)
+        assert wait_for(lambda: ready(old, "audit") == [count], ANSWER_S_MAX, 1)
     with Cluster(tmp_path) as cluster:
         first = cluster.nodes[0]
         with Command(START, old, first) as killed:

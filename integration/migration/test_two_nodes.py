@@ -36,7 +36,7 @@ from node.cli.migrate.probe import Probe
 from node.cli.migrate.relay import RELAY_PREFIX
 from node.links.uri import Uri
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.long
 DELAY_PLUGIN = "rabbitmq_delayed_message_exchange"
 HAS_DELAY_PLUGIN = any(
     any(Path(folder).glob(f"{DELAY_PLUGIN}*"))

@@ -9,7 +9,7 @@ from typing import Any
 import amqp
 import pytest
 
-from integration.harness import Cluster, Node
+from integration.harness import ANSWER_S_MAX, Cluster, Node
 from integration.helpers.amqp10_client import Amqp10Client
 from integration.helpers.raw_stream import RawStream
 from integration.migration.manual import START, Command, add_vhost, channel_to, real_rabbitmq
@@ -26,7 +26,7 @@ from node.protocols.amqp10.wire.sections import (
 from node.protocols.amqp10.wire.types import Described, Symbol, Ulong, Uuid
 from tests.protocols.stream import frames
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.long
 SOON = ("--settle", "1")
 QUORUM, STREAM = {"x-queue-type": "quorum"}, {"x-queue-type": "stream"}
 SINGLE = {"x-single-active-consumer": True}
@@ -105,7 +105,7 @@ def peek(node: Node, queue: str, count: int) -> list[Any]:
             queue, callback=got.append, arguments={"x-stream-offset": 0} if queue == "log" else {}
         )
         while len(got) < count:
-            channel.connection.drain_events(timeout=30)
+            channel.connection.drain_events(timeout=ANSWER_S_MAX)
     for each in got:
         headers = each.properties.setdefault("application_headers", {})
         for name in ("x-delivery-count", "x-acquired-count", "x-original-stream-offset"):

@@ -15,6 +15,7 @@ from integration.mqtt.cluster import port
 from integration.mqtt.device import V5, properties
 
 KEEP_ALIVE_S = 3
+"""Of a persistent session. A clean one would lose its subscription if a busy machine delayed a ping so long."""
 WINDOW = 20
 """Publishes without an answer."""
 PUBLISH_EVERY_S = 0.02
@@ -57,6 +58,7 @@ class Roamer(threading.Thread):
         self.received: Counter[tuple[str, int]] = Counter()
         self._ports = itertools.cycle([port(each) if isinstance(each, Node) else each for each in nodes])
         self._filter = topic_filter
+        self._keep_alive_s = KEEP_ALIVE_S if is_persistent else 600
         self._is_ending = False
         self._session = {}
         if version == V5 and is_persistent:
@@ -83,7 +85,7 @@ class Roamer(threading.Thread):
     def run(self) -> None:
         while not self._is_ending:
             try:
-                self._client.connect(HOST, next(self._ports), KEEP_ALIVE_S, **self._session)
+                self._client.connect(HOST, next(self._ports), self._keep_alive_s, **self._session)
                 self._use_connection()
             except OSError:
                 pass

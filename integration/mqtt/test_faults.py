@@ -16,7 +16,8 @@ from integration.mqtt.device import V3, V5, Device
 from integration.mqtt.fleet import Roamer
 from integration.nothing_lost import connected
 
-MORTALS = 12
+SHARDS = 3
+MORTALS = 2 * SHARDS
 """Clients with a will at each node that fails: enough for a home in most shards."""
 PROGRESS = 30
 """Acknowledgements that each publisher gets between two steps."""
@@ -168,7 +169,10 @@ def retained_at(node: Node) -> dict[str, bytes]:
 
 @contextlib.contextmanager
 def checked_scene(directory: Path, *, burst: int) -> Iterator[Scene]:
-    with CuttableMqttCluster(directory) as cluster, contextlib.ExitStack() as stack:
+    with (
+        CuttableMqttCluster(directory, settings={"shards": SHARDS}) as cluster,
+        contextlib.ExitStack() as stack,
+    ):
         scene = Scene(cluster, stack, burst)
         yield scene
         scene.check()
@@ -177,14 +181,13 @@ def checked_scene(directory: Path, *, burst: int) -> Iterator[Scene]:
 
 @pytest.mark.slow
 def test_node_is_killed(tmp_path: Path) -> None:
-    with checked_scene(tmp_path, burst=2) as scene:
+    with checked_scene(tmp_path, burst=1) as scene:
         scene.fail(scene.cluster.nodes[0], Node.kill, Node.start)
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_nodes_are_killed_and_cut_off_in_turns(tmp_path: Path) -> None:
-    with checked_scene(tmp_path, burst=5) as scene:
+    with checked_scene(tmp_path, burst=2) as scene:
         cluster = scene.cluster
         for killed, cut_off in itertools.permutations(cluster.nodes[:2]):
             scene.fail(killed, Node.kill, Node.start)

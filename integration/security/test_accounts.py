@@ -8,10 +8,9 @@ import pika.exceptions
 import pytest
 
 from integration.clients.blocking import Client
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from node.cli.api_client import ApiClient
 
-PROPAGATION_S_MAX = 30
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 
 
@@ -46,11 +45,11 @@ def test_change_is_in_force_on_every_node_for_open_connections(cluster: Cluster)
     with client(second, "anna") as connection:
         assert refusal_to_declare(connection, "b1") == ""
         ApiClient(url(third)).put("permissions", "/", "anna", body={**ALL, "configure": "^a"})
-        refusal = wait_for(lambda: refusal_to_declare(connection, "b1"), PROPAGATION_S_MAX)
+        refusal = wait_for(lambda: refusal_to_declare(connection, "b1"), ANSWER_S_MAX)
         assert refusal == "ACCESS_REFUSED - access to queue 'b1' in vhost '/' refused for user 'anna'"
         channel = connection.channel()
         ApiClient(url(first)).delete("users", "anna")
-        closed = channel.answers.get(timeout=PROPAGATION_S_MAX)
+        closed = channel.answers.get(timeout=ANSWER_S_MAX)
         assert closed.args == (320, "CONNECTION_FORCED - user 'anna' is deleted")
 
 
@@ -100,6 +99,8 @@ def test_rabbitmqadmin_changes_accounts(cluster: Cluster) -> None:
     """RabbitMQ's own tool, unchanged, with each of its commands for users and virtual hosts."""
     tool = ["rabbitmqadmin", "--host", HOST, "--port", str(cluster.nodes[0].http), "--format", "tsv"]
     for line, expected in ADMINISTRATION:
-        done = subprocess.run([*tool, *line.split()], capture_output=True, text=True, timeout=60, check=False)
+        done = subprocess.run(
+            [*tool, *line.split()], capture_output=True, text=True, timeout=ANSWER_S_MAX, check=False
+        )
         assert (done.returncode, done.stderr) == (0, ""), line
         assert expected in done.stdout, line

@@ -267,7 +267,7 @@ def test_frozen_directory_holds_nobody_who_is_in(node: Node, slapd: Slapd) -> No
 
         slapd.process.send_signal(signal.SIGSTOP)
         try:
-            assert wait_for(publishes_until_the_log_tells, 60)
+            assert wait_for(publishes_until_the_log_tells, ANSWER_S_MAX)
             connect(node, "guest", "guest").close()
         finally:
             slapd.process.send_signal(signal.SIGCONT)

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.helpers.bystander import GROWTH_BYTES_MAX, Bystander, undisturbed_bystander
 from integration.nothing_lost import connected
 
@@ -43,7 +43,7 @@ def post(node: Node, path: str, body: bytes, user: str, **headers: str) -> int:
     """The status of the answer. Args: user: whose password is the name; "": anonymous."""
     if user:
         headers["Authorization"] = f"Basic {b64encode(f'{user}:{user}'.encode()).decode()}"
-    client = http.client.HTTPConnection(HOST, node.http, timeout=60)
+    client = http.client.HTTPConnection(HOST, node.http, timeout=ANSWER_S_MAX)
     try:
         client.request("POST", path, body, headers)
         return client.getresponse().status
@@ -61,20 +61,24 @@ def test_compressed_body_is_never_decompressed(
         assert post(node, PUBLISH, bomb, user, **{"Content-Encoding": "gzip"}) == status
 
 
-@pytest.mark.parametrize(
-    ("body", "status"),
-    [
-        (b'{"a":[' + b"[]," * (SIZE_BYTES // 3) + b"1]}", 413),
-        (b'{"a":[' + b"{}," * (SIZE_BYTES // 3) + b"1]}", 413),
-        (b"{" + b",".join([b'"%x":1' % number for number in range(SIZE_BYTES // 11)]) + b"}", 413),
-        (b'{"a":' * (SIZE_BYTES // 5), 400),
-        (b'{"a":' + b"9" * SIZE_BYTES + b"}", 400),
-        (b'{"a":"' + b"9" * (SIZE_BYTES + (2 << 20)) + b'"}', 413),
-    ],
-    ids=["lists", "objects", "names", "deep", "number", "bytes"],
-)
-def test_huge_json_holds_up_nobody(node: Node, bystander: Bystander, body: bytes, status: int) -> None:
+HUGE_BODIES = {
+    "lists": (lambda: b'{"a":[' + b"[]," * (SIZE_BYTES // 3) + b"1]}", 413),
+    "objects": (lambda: b'{"a":[' + b"{}," * (SIZE_BYTES // 3) + b"1]}", 413),
+    "names": (
+        lambda: b"{" + b",".join([b'"%x":1' % number for number in range(SIZE_BYTES // 11)]) + b"}",
+        413,
+    ),
+    "deep": (lambda: b'{"a":' * (SIZE_BYTES // 5), 400),
+    "number": (lambda: b'{"a":' + b"9" * SIZE_BYTES + b"}", 400),
+    "bytes": (lambda: b'{"a":"' + b"9" * (SIZE_BYTES + (2 << 20)) + b'"}', 413),
+}
+
+
+@pytest.mark.parametrize("kind", HUGE_BODIES)
+def test_huge_json_holds_up_nobody(node: Node, bystander: Bystander, kind: str) -> None:
     """A user who may do next to nothing can send it, also many times at once."""
+    make_body, status = HUGE_BODIES[kind]
+    body = make_body()
     with ThreadPoolExecutor() as threads:
         answers = [threads.submit(post, node, PUBLISH, body, "mia") for _ in range(2)]
         assert [answer.result() for answer in answers] == [status] * 2
@@ -84,7 +88,7 @@ def test_garbage_does_not_fill_the_log(node: Node, bystander: Bystander) -> None
     """Anybody can send what is no HTTP. The log reports some of it, and never what was sent."""
     before = len(node.log().splitlines())
     for number in range(100):
-        with socket.create_connection((HOST, node.http), 10) as client:
+        with socket.create_connection((HOST, node.http), ANSWER_S_MAX) as client:
             client.sendall(b"GET / HTTP/1.1\r\nAuthorization : secret%d\r\n\r\n" % number)
             assert client.recv(12) == b"HTTP/1.0 400"
     added = node.log().splitlines()[before:]
@@ -106,18 +110,20 @@ def test_slow_readers_of_long_answers(node: Node, bystander: Bystander) -> None:
     head = f"POST /api/queues/%2F/mine/get HTTP/1.1\r\nHost: n1\r\nAuthorization: Basic {login}\r\n"
     request = f"{head}Content-Length: {len(wanted)}\r\n\r\n".encode() + wanted
     with contextlib.ExitStack() as stack:
-        clients = [stack.enter_context(socket.create_connection((HOST, node.http), 30)) for _ in range(20)]
+        clients = [
+            stack.enter_context(socket.create_connection((HOST, node.http), ANSWER_S_MAX)) for _ in range(20)
+        ]
         for client in clients:
             client.sendall(request)
 
         def answered() -> list[socket.socket]:
             return select.select(clients, [], [], 0)[0]
 
-        assert wait_for(answered, 30)
+        assert wait_for(answered, ANSWER_S_MAX)
         assert not wait_for(lambda: len(answered()) > 1, 3)
         # The next one has its turn when the first reader has gone.
         (first,) = answered()
         clients.remove(first)
         first.close()
-        assert wait_for(answered, 30)
+        assert wait_for(answered, ANSWER_S_MAX)
     assert node.take_peak_bytes() - before < GROWTH_BYTES_MAX

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.harness import HOST, Node
+from integration.harness import ANSWER_S_MAX, HOST, Node
 from integration.helpers.bystander import Bystander, allow_files, undisturbed_bystander
 from integration.helpers.tls_cluster import ABOVE, TlsCluster
 
@@ -40,7 +40,7 @@ def bystander(node: Node) -> Iterator[Bystander]:
 
 
 def connect(node: Node, source: str = HOST) -> socket.socket:
-    return socket.create_connection((HOST, node.amqp + ABOVE), 30, (source, 0))
+    return socket.create_connection((HOST, node.amqp + ABOVE), ANSWER_S_MAX, (source, 0))
 
 
 def first_words(version: ssl.TLSVersion = ssl.TLSVersion.TLSv1_3) -> bytes:
@@ -123,7 +123,6 @@ def test_renegotiation_is_refused(node: Node, bystander: Bystander) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
 def test_crowd_of_half_open_handshakes(cluster: TlsCluster, node: Node, bystander: Bystander) -> None:
     """5,000 clients begin a handshake at once and never end it. A client from elsewhere need not wait for them."""
     allow_files(CROWD + 200)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.helpers.nginx import NAME, ONE_NODE, needs_nginx, nginx
 from node.net.tls.ca import CertificateAuthority
 
@@ -43,7 +43,7 @@ class Proxy:
         if user:
             headers["Authorization"] = f"Basic {b64encode(f'{user}:{user}'.encode()).decode()}"
         with contextlib.closing(http.client.HTTPConnection(NAME, self.port)) as connection:
-            plain = socket.create_connection((HOST, self.port), timeout=30)
+            plain = socket.create_connection((HOST, self.port), timeout=ANSWER_S_MAX)
             connection.sock = self.context.wrap_socket(plain, server_hostname=NAME) if self.context else plain
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             with connection.getresponse() as answer:
@@ -130,12 +130,12 @@ def test_only_the_setting_closes_a_node_behind_a_proxy_without_signs(tmp_path: P
         one = cluster["n1"]
         one.api("PUT", "users/anna", {"password": "anna", "tags": "administrator"})
         assert proxy.status("GET", "/api/whoami", "guest") == 200
-        assert wait_for(lambda: "a proxy, tunnel or sidecar" in one.log(), 30)
+        assert wait_for(lambda: "a proxy, tunnel or sidecar" in one.log(), ANSWER_S_MAX)
         assert one.status()["alarms"] == [] and "guest: user 'guest' has" in one.command("status").stdout
         one.stop()
         one.file.write_text(f"trust_loopback = false\n{one.file.read_text()}")
         one.start()
-        assert wait_for(lambda: proxy.status("GET", "/health/ready") == 200, 60)
+        assert wait_for(lambda: proxy.status("GET", "/health/ready") == 200, ANSWER_S_MAX)
         assert [proxy.status("GET", "/api/whoami", "guest"), proxy.status("GET", "/status")] == [401, 401]
         with pytest.raises(pika.exceptions.ProbableAuthenticationError):
             pika.BlockingConnection(pika.ConnectionParameters(HOST, one.amqp))

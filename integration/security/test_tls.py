@@ -18,7 +18,7 @@ import pytest
 from pika.exceptions import ChannelClosedByBroker, ConnectionClosedByBroker, ProbableAuthenticationError
 
 from integration.clients.blocking import Client
-from integration.harness import HOST, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Node, wait_for
 from integration.helpers.tls_cluster import ABOVE, TlsCluster
 
 
@@ -34,7 +34,7 @@ def ask(cluster: TlsCluster, node: Node, method: str, path: str, **body: str) ->
     headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
     url = f"https://{HOST}:{node.http + ABOVE}/api/{path}"
     request = urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)
-    with urllib.request.urlopen(request, timeout=30, context=cluster.context()) as answer:
+    with urllib.request.urlopen(request, timeout=ANSWER_S_MAX, context=cluster.context()) as answer:
         return json.loads(answer.read() or "null")
 
 
@@ -80,7 +80,7 @@ def test_certificate_logs_its_user_in(cluster: TlsCluster) -> None:
     node, other = cluster.nodes[:2]
     put(cluster, node, "users/alice", password_hash="", tags="")
     put(cluster, node, "permissions/%2F/alice", configure="^alice-", write=".*", read=".*")
-    assert wait_for(lambda: _can_log_in(cluster, other, "alice"), 30)
+    assert wait_for(lambda: _can_log_in(cluster, other, "alice"), ANSWER_S_MAX)
     with Client(cluster.parameters(other, "alice")) as connection:
         connection.channel().queue_declare("alice-1")
         with pytest.raises(ChannelClosedByBroker, match="refused for user 'alice'"):
@@ -133,4 +133,4 @@ def test_client_that_does_not_trust_the_node_is_in_the_log(cluster: TlsCluster) 
         pytest.raises(ssl.SSLCertVerificationError),
     ):
         untrusted.wrap_socket(client, server_hostname=HOST)
-    assert wait_for(lambda: "it does not trust the CA of this node's certificate" in node.log(), 30)
+    assert wait_for(lambda: "it does not trust the CA of this node's certificate" in node.log(), ANSWER_S_MAX)

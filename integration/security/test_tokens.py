@@ -21,8 +21,7 @@ from pika.exceptions import (
     ProbableAuthenticationError,
 )
 
-from integration.docs.pages import RUN_S_MAX
-from integration.harness import HOST, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, Cluster, Node, wait_for
 from integration.helpers.bystander import undisturbed_bystander
 from integration.helpers.raw_client import HEADER, Raw
 from node.net.tls.ca import CertificateAuthority
@@ -31,7 +30,6 @@ from tests.auth.oauth.server import Answers
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.docs.manual import find_block
 
-EXPIRED_S_MAX = 30
 FLOOD = 600
 TUNE = b"\x00\x0a\x00\x1e"
 """The ids of the method that a client gets who is let in."""
@@ -90,9 +88,8 @@ def test_wrong_token_is_refused_as_a_wrong_password_is(node: Node, signer: Signe
 def test_connection_goes_on_with_the_next_token(node: Node, signer: Signer) -> None:
     """The first one expires while the client is connected."""
     scope = "rabbitmq.configure:*/*"
-    with connect(node, signer.token(scope, exp=int(time.time()) + 3)) as connection:
-        assert refusal(connection, "anna.1") == ""
-        text = wait_for(lambda: refusal(connection, "anna.1"), EXPIRED_S_MAX)
+    with connect(node, signer.token(scope, exp=int(time.time()) + 5)) as connection:
+        text = wait_for(lambda: refusal(connection, "anna.1"), ANSWER_S_MAX)
         assert "Provided JWT token has expired at timestamp" in text
         connection.update_secret(signer.token(scope), "expiry")
         assert refusal(connection, "anna.1") == ""
@@ -124,7 +121,7 @@ def ask(node: Node, path: str, token: str, method: str = "GET") -> object:
     url = f"http://{HOST}:{node.http}/api/{path}"
     request = urllib.request.Request(url, headers=headers, method=method)
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:
+        with urllib.request.urlopen(request, timeout=ANSWER_S_MAX) as answer:
             return json.loads(answer.read() or "null")
     except urllib.error.HTTPError as error:
         with error:
@@ -172,7 +169,7 @@ def run(command: list[str], directory: Path) -> None:
     """Run a command of the page where its files are."""
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     done = subprocess.run(
-        command, cwd=directory, env={**os.environ, "PATH": path}, capture_output=True, text=True, timeout=RUN_S_MAX
+        command, cwd=directory, env={**os.environ, "PATH": path}, capture_output=True, text=True, timeout=ANSWER_S_MAX
     )  # fmt: skip
     assert done.returncode == 0, f"{command[-1]}{done.stderr}"
 

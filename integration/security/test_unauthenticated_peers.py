@@ -26,7 +26,7 @@ from cluster.transport.authentication import (
 from cluster.transport.codec import to_bytes
 from cluster.transport.hello import BULK, CONTROL, DISCOVERY, PROTOCOL_VERSION, LocalIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
-from integration.harness import HOST, SECRET, Cluster, Node, wait_for
+from integration.harness import ANSWER_S_MAX, HOST, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
 from node.broker.version import NEWEST
 from tests.cluster.transport.caller import PATH, Call, call_with, challenge, proved_call
@@ -123,7 +123,7 @@ def test_an_unauthenticated_peer_gets_nothing_in_any_way(cluster: Cluster) -> No
     asyncio.run(run())
     for data in garbage_inputs():
         with (
-            socket.create_connection((HOST, target.cluster), timeout=10) as untrusted,
+            socket.create_connection((HOST, target.cluster), timeout=ANSWER_S_MAX) as untrusted,
             contextlib.suppress(ConnectionError),
         ):
             untrusted.sendall(data)
@@ -184,7 +184,7 @@ def test_an_impostor_at_the_address_of_a_node_gains_nothing(cluster: Cluster) ->
     async def run() -> Impostor:
         impostor = Impostor(caller)
         server = await impostor.listen(dead.cluster)
-        async with asyncio.timeout(20):
+        async with asyncio.timeout(ANSWER_S_MAX):
             # Until the caller has seen through it: if the impostor left earlier, the cause would be a reset.
             while len(impostor.gained) < 2 or "is node 1: correct the addresses in peers" not in caller.log():
                 await asyncio.sleep(0.05)
@@ -198,7 +198,7 @@ def test_an_impostor_at_the_address_of_a_node_gains_nothing(cluster: Cluster) ->
         assert not any(b"test" in said for said in impostor.gained)
     finally:
         cluster.restart(dead)
-    assert wait_for(lambda: all(member["is_up"] for member in caller.status()["members"]), 20)
+    assert wait_for(lambda: all(member["is_up"] for member in caller.status()["members"]), ANSWER_S_MAX)
 
 
 @pytest.mark.long
@@ -214,7 +214,7 @@ def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
             [sys.executable, "-P", "-m", "node", "serve", "--config", str(third.file)],
             capture_output=True,
             text=True,
-            timeout=30,
+            timeout=ANSWER_S_MAX,
         )
         assert ended.returncode == 2
         assert ended.stderr.startswith(
@@ -225,7 +225,7 @@ def test_a_node_without_the_secret_says_what_to_do(tmp_path: Path) -> None:
         third.file.write_text("\n".join([*lines, 'cluster_secret = "the-secret-of-another"']))
         third.start()
         wanted = "has another cluster_secret than this node: give the same one to every node"
-        assert wait_for(lambda: third.log().count(wanted) == 2, 20), third.log()
+        assert wait_for(lambda: third.log().count(wanted) == 2, ANSWER_S_MAX), third.log()
         assert "rejected an unauthenticated peer at ipv4:127.0.0.1:" in cluster.nodes[0].log()
         third.stop()
 

@@ -49,7 +49,7 @@ def behind_haproxy(directory: Path) -> Iterator[BalancedCluster]:
     if not HAPROXY:
         pytest.skip("haproxy is not installed")
     documented = find_block("docs/stream-protocol.md", "listen stream").partition("    server ")[0]
-    with BalancedCluster(directory, nodes=NODES_MAX) as cluster:
+    with BalancedCluster(directory, nodes=NODES_MAX, settings={"shards": NODES_MAX}) as cluster:
         file = directory / "haproxy.cfg"
         servers = [
             f"    server {node.name} {HOST}:{stream_port(node)} check port {node.http}\n"

@@ -12,7 +12,7 @@ from integration.libraries.load import PROGRESS, Load
 from integration.stream.clients import CLIENTS, installed
 from integration.stream.cluster import behind_haproxy, read_over_amqp
 
-pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.long
 
 
 def wait_progress(loads: list[Load]) -> None:

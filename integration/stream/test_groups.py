@@ -3,7 +3,7 @@
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -13,7 +13,8 @@ from integration.libraries.load import PROGRESS, Load
 from integration.stream.clients import installed
 from integration.stream.cluster import behind_haproxy, read_over_amqp
 
-pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(900)]
+# On a busy machine a Subscribe may time out, and the client then forgets that subscription.
+pytestmark = [pytest.mark.long, pytest.mark.alone]
 
 PARTITIONS = [f"java.live-{index}" for index in range(4)]
 MEMBERS = 3
@@ -55,10 +56,8 @@ def wait_whole(load: Load, node: Node) -> None:
     assert wait_for(lambda: turns(node) == whole, READY_S_MAX, every_s=0.5), describe_subscriptions(node)
 
 
-@pytest.mark.parametrize("end", [Node.kill, Node.stop])
-def test_each_partition_gets_an_active_consumer_again_and_nothing_is_missed(
-    tmp_path: Path, end: Callable[[Node], object]
-) -> None:
+def test_each_partition_gets_an_active_consumer_again_and_nothing_is_missed(tmp_path: Path) -> None:
+    """The nodes are killed and stopped by turns."""
     library, load = installed("java"), Load("java")
     with behind_haproxy(tmp_path) as cluster:
         nodes = cluster.nodes
@@ -66,7 +65,7 @@ def test_each_partition_gets_an_active_consumer_again_and_nothing_is_missed(
         with library.running("group", variables) as process:
             threading.Thread(target=load.read, args=(process.stdout,), daemon=True).start()
             wait_whole(load, nodes[0])
-            for node, other in zip(nodes, nodes[1:] + nodes[:1], strict=True):
+            for node, other, end in zip(nodes, nodes[1:] + nodes[:1], cycle((Node.kill, Node.stop))):
                 started_s = time.monotonic()
                 end(node)
                 wait_whole(load, other)

@@ -17,7 +17,7 @@ from integration.page.browser import needs_browser, run_scenario
 from integration.stream.clients import CLIENTS, RSTREAM
 from integration.tools.dev import Dev
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.long
 
 STREAM_ABOVE = 10
 OVER_TLS = """

@@ -7,7 +7,7 @@ import pytest
 from integration.stream.clients import CLIENTS, installed
 from integration.stream.cluster import StreamCluster, behind_haproxy, read_over_amqp, stream_port
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.long
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 ONLY_GZIP = ("python", "javascript")
