@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import pika
@@ -194,14 +195,9 @@ def test_emptied_queue_lets_publishers_go_on(tmp_path: Path) -> None:
 
 def test_full_disk_at_the_start(ports: list[int], small_disk: Path) -> None:
     """A node that cannot even begin says so."""
-    (small_disk / "warren.ballast").write_bytes(b"")
-    with (small_disk / "warren.ballast").open("wb") as file:
-        try:
-            while True:
-                file.write(b"x" * 65536)
-                file.flush()
-        except OSError:
-            pass
+    with (small_disk / "warren.ballast").open("wb", buffering=0) as file, suppress(OSError):
+        while True:
+            file.write(b"x" * 65536)
     done = warren(*serve(ports, small_disk))
     assert_refused(done, 1, str(small_disk))
 
