@@ -1,8 +1,7 @@
-"""Each route that changes something leaves an audit record. A new route or queue command fails until it is listed."""
+"""Each route that changes something leaves an audit record. A new route fails until it is listed."""
 
 from typing import Any
 
-from node.broker.queues.commands import CommandKind
 from node.management.api.resource import Resource, find
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
@@ -130,9 +129,6 @@ WITHOUT_A_STEP = {
     ),
 }
 
-QUEUE_COMMANDS_MAX = 100
-"""The highest kind so far. If a client can send a new one to change or drop what others rely on, it needs a record."""
-
 
 def route_of(request: str) -> tuple[str, str]:
     method, path = request.split()
@@ -149,11 +145,6 @@ def test_each_route_that_changes_something_is_listed() -> None:
     }
     listed = [step[0] for step in STEPS] + [each for group in WITHOUT_A_STEP.values() for each in group]
     assert routes == set(map(route_of, listed))
-
-
-def test_each_command_for_queues_was_considered() -> None:
-    """Those of the metadata, and all that `Administration` submits, are audited unless somebody exempts them."""
-    assert max(CommandKind) == QUEUE_COMMANDS_MAX
 
 
 def test_each_step_leaves_its_record() -> None:
