@@ -1,17 +1,14 @@
-"""A single-node cluster behind real HTTP. Every user's password is `right`."""
+"""A single-node cluster behind its HTTP server. Every user's password is `right`."""
 
 import asyncio
 import datetime as dt
 import json
 from base64 import b64encode
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
 
 from aiohttp import web
-from aiohttp.test_utils import TestClient, TestServer
-from yarl import URL
 
 from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from node.broker.metadata import changes
@@ -38,6 +35,7 @@ from node.runtime.processes.siblings import Siblings
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin, Output, Write
 from node.system.log_buffer import LogBuffer
+from tests.management.api.exchange import Response, exchange
 from tests.management.status_source import FakeStatusSource
 from tests.node.parts import backups_of
 from tests.node.single_node import SingleNode
@@ -45,19 +43,6 @@ from tests.session.client import Client
 
 FIRST_CLIENT = 1000
 """Number of the first connection without a socket: no listener of a test comes so far."""
-
-
-@dataclass
-class Response:
-    """`json` is None if the body is empty."""
-
-    status: int
-    body: bytes
-    headers: Mapping[str, str]
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.body) if self.body else None
 
 
 class InProcessNode(SingleNode):
@@ -102,6 +87,8 @@ async def _no_answer(_node: int, _query: bytes) -> None:
 
 class ApiDriver:
     """A node, and an HTTP client for it."""
+
+    _built: tuple[ManagedNode, web.Application] | None = None
 
     def __init__(self, *unreachable: str, send: Any = None, alone: Any = None) -> None:
         """`unreachable`: names of peers. They never respond, unless `send` takes the queries to them."""
@@ -170,7 +157,7 @@ class ApiDriver:
     def __call__(
         self, method: str, path: str, body: Any = None, *, user: str | None = "guest", **headers: str
     ) -> Response:
-        """Request an already encoded path below /api. `body` is bytes, or is encoded as JSON."""
+        """Request an encoded path below /api, or with `../` beside it. `body` is bytes, or is encoded as JSON."""
         return asyncio.run(self.request(method, path, body, user=user, **headers))
 
     async def request(
@@ -180,23 +167,20 @@ class ApiDriver:
         if user is not None and "Authorization" not in headers:
             headers["Authorization"] = f"Basic {b64encode(f'{user}:right'.encode()).decode()}"
         data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
-        async with TestClient[web.Request, web.Application](
-            TestServer(build(self.node.status, self.node))
-        ) as client:
-            url = URL(f"/api/{path}", encoded=True)
-            async with client.request(method, url, data=data, headers=headers) as answer:
-                return Response(answer.status, await answer.read(), dict(answer.headers))
+        target = f"/api/{path}".replace("/api/../", "/")
+        return await exchange(self._app(), method, target, headers, data or b"")
 
     async def read(self, path: str, status: int = 200, **headers: str) -> str:
         """GET a path without a login."""
-        async with (
-            TestClient[web.Request, web.Application](
-                TestServer(build(self.node.status, self.node))
-            ) as client,
-            client.get(path, headers=headers) as answer,
-        ):
-            assert answer.status == status
-            return await answer.text()
+        answer = await exchange(self._app(), "GET", path, headers)
+        assert answer.status == status
+        return answer.body.decode()
+
+    def _app(self) -> web.Application:
+        """The application of `node`, which a test may replace."""
+        if self._built is None or self._built[0] is not self.node:
+            self._built = self.node, build(self.node.status, self.node)
+        return self._built[1]
 
     def use_real_status(self) -> None:
         """Replace the fake status source with the node's own."""
