@@ -30,7 +30,6 @@ Remedy = Callable[[Watched, str], None]
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members, "DOWN_MS_MAX", 6_000)
     monkeypatch.setattr(members, "MOVE_WAITING_MS_MAX", 2_000)
-    monkeypatch.setattr("tests.management.watched.STEP_MS", 250)
 
 
 def start(watched: Watched, text: str) -> None:
@@ -218,9 +217,9 @@ def test_link_is_broken() -> None:
         repair_links(watched, node, [other])
 
 
-def test_node_that_resyncs_asks_to_start_no_node_that_runs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_node_that_resyncs_asks_to_start_no_node_that_runs() -> None:
     watched = Watched(3)
-    monkeypatch.setattr("tests.management.watched.STEP_MS", 5)
+    watched.step_ms = 5
     lose_disk(watched, 3)
     with watched.advice_of("healing", 3) as text:
         assert text.endswith("wait, and keep the other nodes running")

@@ -7,7 +7,7 @@ from tests.sim.steps import client_of, declare, record_of, step
 
 
 def test_healing_node_names_the_leader_of_the_shard_that_it_copies() -> None:
-    watched = Watched(3)
+    watched = Watched(3, step_ms=50)
     cluster = watched.cluster
     client = client_of(cluster, 1)
     declare(cluster, client, "q", durable=True)
@@ -21,7 +21,7 @@ def test_healing_node_names_the_leader_of_the_shard_that_it_copies() -> None:
             replica_at(core, record_of(cluster).group).compactor.request()
         watched.run(500)
     lose_disk(watched, 3)
-    watched.run(10_000)
+    watched.run(5_000)
     assert "healing" in watched.alarms(3)
     assert "no_leader" not in watched.seen_alarms
     healing, healthy = [watched.status(node).status().shards for node in (3, 1)]

@@ -14,7 +14,7 @@ from tests.sim.limits import Limits
 
 
 def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
-    watched = Watched(3)
+    watched = Watched(3, step_ms=50)
     watched.cluster.join("n4")
     watched.run_until(watched.moves)
     assert [(move.kind, move.node) for move in watched.moves()] == [("join", "n4")]
@@ -28,6 +28,7 @@ def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
     groups = len(watched.cluster.roster.placements)
     assert [(move.kind, move.node, move.groups) for move in watched.moves()] == [("drain", "n2", groups)]
     watched.settle()
+    watched.step_ms = 250
     watched.run(12_000)
     assert [member.name for member in watched.first.status().members] == ["n1", "n3", "n4"]
     assert "is leaving the cluster" in watched.seen_unready[2]
@@ -35,7 +36,7 @@ def test_join_and_drain_show_as_moves_and_raise_no_alarm() -> None:
 
 
 def test_no_move_is_left_only_once_each_node_has_just_its_own_replicas() -> None:
-    watched = Watched(3)
+    watched = Watched(3, step_ms=50)
     watched.seen_unready.clear()
     for name in ("n4", "n5"):
         watched.cluster.join(name)
@@ -48,12 +49,10 @@ def test_no_move_is_left_only_once_each_node_has_just_its_own_replicas() -> None
     assert {reason for node in (1, 2, 3) for reason in watched.seen_unready[node]} == {None}
 
 
-def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader() -> None:
     watched = Watched(5)
     watched.settle()
-    monkeypatch.setattr("tests.management.watched.STEP_MS", 1)
+    watched.step_ms = 1
     cores = watched.cluster.cores
     watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=5))
 
@@ -112,6 +111,7 @@ def test_drain_waits_for_the_only_other_node_of_its_zone() -> None:
 def test_change_of_replicas_is_a_move_from_its_first_moment() -> None:
     """The planner follows one revision later."""
     watched = Watched(5)
+    watched.step_ms = 50
     watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=5))
     watched.run_until(lambda: watched.first.status().replicas == 5)
     assert [move.kind for move in watched.moves()] == ["rebalance"]
@@ -124,7 +124,7 @@ def test_change_of_replicas_is_a_move_from_its_first_moment() -> None:
 
 @pytest.mark.parametrize("nodes", [1, 2])
 def test_small_cluster_has_no_alarm_about_its_replicas(nodes: int) -> None:
-    watched = Watched(nodes)
+    watched = Watched(nodes, step_ms=50)
     assert (watched.moves(), watched.seen_alarms) == ([], set())
 
 
@@ -155,9 +155,9 @@ def test_no_replacement_is_announced_while_a_group_has_no_majority() -> None:
     )
 
 
-def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_progress_of_a_drain_never_falls_back() -> None:
     watched = Watched(4)
-    monkeypatch.setattr("tests.management.watched.STEP_MS", 2)
+    watched.step_ms = 2
     watched.drain("n2")
     done = []
     while moves := [move for move in watched.moves() if move.kind == "drain"]:
@@ -167,7 +167,8 @@ def test_progress_of_a_drain_never_falls_back(monkeypatch: pytest.MonkeyPatch) -
     assert done[0] < done[-1] == len(watched.cluster.roster.placements)
 
 
-def test_alarms_say_how_to_go_back_after_pods_were_taken_away() -> None:
+def test_alarms_say_how_to_go_back_after_pods_were_taken_away(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.management.alarms.members.DOWN_MS_MAX", 6_000)
     watched = Watched(5)
     for node in range(1, 6):
         watched.cluster.register(node, Profile(f"shop-warren-{node - 1}"))

@@ -13,16 +13,20 @@ from tests.management.simulated_status import status_of
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 
-STEP_MS = 50
-
 
 class Watched:
-    """A simulated cluster, whose nodes are asked for their alarms as time passes."""
+    """A simulated cluster, whose nodes are asked for their alarms after each `step_ms`."""
 
     def __init__(
-        self, nodes: int, limits: Limits | None = None, walls_ms: Mapping[int, int] | None = None
+        self,
+        nodes: int,
+        limits: Limits | None = None,
+        walls_ms: Mapping[int, int] | None = None,
+        *,
+        step_ms: int = 250,
     ) -> None:
         self.cluster = SimCluster(1, nodes, shards=2, limits=limits, walls_ms=walls_ms)
+        self.step_ms = step_ms
         self.refusals: dict[int, str] = {}
         self._statuses: dict[NodeCore, CoreStatus] = {}
         self.seen_alarms: set[str] = set()
@@ -54,7 +58,7 @@ class Watched:
         deadline_ms = world.now_ms + 60_000
         while not condition():
             assert world.now_ms < deadline_ms, (self.moves(), self.alarms())
-            world.run(until_ms=world.now_ms + STEP_MS)
+            world.run(until_ms=world.now_ms + self.step_ms)
             for node in self.cluster.running():
                 status = self.status(node)
                 self.seen_alarms |= {alarm.name for alarm in status.alarms()}

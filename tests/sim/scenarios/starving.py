@@ -18,7 +18,7 @@ def unwatched(nodes: int) -> SimCluster:
 
 
 def watch(nodes: int) -> Watched:
-    watched = Watched(nodes, Limits(election_ticks=ELECTION_TICKS))
+    watched = Watched(nodes, Limits(election_ticks=ELECTION_TICKS), step_ms=50)
     watched.run_until(watched.cluster.is_placed)
     watched.seen_alarms.clear()
     return watched
