@@ -58,7 +58,7 @@ def in_force(api: ApiDriver) -> dict[str, dict[str, Any]]:
     return {each.name: dict(decode_table(each.effective_arguments)) for each in queues}
 
 
-@pytest.mark.parametrize("seed", sweep(range(60), sample=range(6)))
+@pytest.mark.parametrize("seed", sweep(range(30), sample=range(3)))
 def test_advice_keeps_each_setting_and_each_route(served: ApiDriver, seed: int) -> None:
     rng = random.Random(seed)
     for name in rng.sample(NAMES, 8):

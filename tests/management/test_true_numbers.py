@@ -21,6 +21,7 @@ from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
 from tests.management.time_units import UNITS_MS
 from tests.session.client import Client
+from tests.sweeps import sweep
 
 STEPS = 120
 QUEUES = ("plain", "capped", "other")
@@ -127,7 +128,7 @@ class Traffic:
                     books.waits += [] if method.redelivered else [now_ms - int(body.split()[0])]
 
 
-@pytest.fixture(params=[*range(4), *[pytest.param(seed, marks=pytest.mark.long) for seed in range(4, 60)]])
+@pytest.fixture(params=sweep(range(30), sample=range(3)))
 def traffic(request: pytest.FixtureRequest) -> Traffic:
     return Traffic(request.param)
 

@@ -126,23 +126,24 @@ def test_no_request_blocks_the_event_loop(
     path: str, large: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each round of the event loop has a bounded number of steps."""
+    # The first request of its kind may also load what Python needs.
+    assert any(_calls_in_busiest_round(path, large, monkeypatch) < CALLS_MAX for _ in range(2))
+
+
+def _calls_in_busiest_round(path: str, large: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> int:
     meter = _Meter()
     monkeypatch.setattr(cooperative, "perf_counter", meter.now_s)
     # A survey of the memory is always due, is sliced by the same clock, and ends before the answer that awaits it.
     monkeypatch.setattr(memory_holders, "time", SimpleNamespace(monotonic=float, thread_time=meter.now_s))
     for name, value in {"SURVEY_PAUSE_S_MIN": 0, "SURVEY_PAUSE_FACTOR": 0, "WAIT_S_MAX": None}.items():
         monkeypatch.setattr(memory_holders, name, value)
-    monkeypatch.setattr(
-        cluster, "TRAFFIC_CACHE_S", 0
-    )  # the second answer is not made of the counters of the first one
+    monkeypatch.setattr(cluster, "TRAFFIC_CACHE_S", 0)  # no answer is made of the counters of an earlier one
     headers = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
 
     async def api() -> int:
         app = build(large.node.status, large.node)
         async with TestClient[web.Request, web.Application](TestServer(app)) as client:
             url = URL(f"/{path}", encoded=True)
-            async with client.get(url, headers=headers) as answer:  # the first one loads what Python needs
-                await answer.read()
             meter.on_loop_iteration()
             sys.setprofile(meter.count)
             try:
@@ -153,4 +154,4 @@ def test_no_request_blocks_the_event_loop(
             return answer.status
 
     assert asyncio.run(api()) in ANSWERS
-    assert meter.most < CALLS_MAX
+    return meter.most

@@ -82,26 +82,20 @@ def large(schema: Any) -> Any:
     return schema.get("maximum") or VALUES[schema.get("type", "object")]
 
 
-LARGE = [
-    # Each change needs a node of its own, and the reads decode the same names.
-    pytest.param(method, path, name, marks=[pytest.mark.long] * (name == "%FF" and method != "get"))
-    for path, item in PATHS.items()
-    for method in item
-    if method.upper() in METHODS
-    for name in ("", LONG, "%FF")
-    if not name or "{" in path
-    if name or method != "delete" or "{" not in path  # deleting a built-in exchange gets 401
-]
+OPERATIONS = [(method, path) for path, item in PATHS.items() for method in item if method.upper() in METHODS]
 
 
-@pytest.mark.parametrize(("method", "path", "name"), LARGE)
-def test_oversized_request_gets_no_500(api: ApiDriver, method: str, path: str, name: str) -> None:
-    """Args: name: what stands in the path for all names; "": entities that exist."""
+@pytest.mark.parametrize(("method", "path"), OPERATIONS)
+def test_oversized_request_gets_no_500(api: ApiDriver, method: str, path: str) -> None:
+    """The path names entities that exist, or has a long name or no UTF-8 for each."""
     operation = PATHS[path][method]
     body = large(schema_of(operation["requestBody"])) if takes_json(operation) else None
-    filled = re.sub(r"{\w+}", name, path).removeprefix("/") if name else fill(path)
-    answer = (api if method == "get" else new_api())(method.upper(), filled, body)
-    assert str(answer.status) in operation["responses"].keys() - {"401"}
+    paths = [re.sub(r"{\w+}", name, path).removeprefix("/") for name in (LONG, "%FF")]
+    if method != "delete":  # deleting a built-in exchange gets 401
+        paths.insert(0, fill(path))
+    asked = api if method == "get" else new_api()
+    for each in dict.fromkeys(paths):
+        assert str(asked(method.upper(), each, body).status) in operation["responses"].keys() - {"401"}, each
 
 
 def test_operation_ids_are_stable_and_unique() -> None:

@@ -29,6 +29,12 @@ def cluster() -> Cluster:
     return made
 
 
+@pytest.fixture(scope="module")
+def unchanged() -> Cluster:
+    """For the tests that only read, and do not compare the ends of the logs."""
+    return Cluster()
+
+
 def _messages(page: dict[str, Any]) -> list[dict[str, Any]]:
     return [message | {"age_ms": 0} for message in page["messages"]]
 
@@ -69,11 +75,11 @@ def test_the_simulation_does_not_depend_on_the_speed_of_the_machine(monkeypatch:
     assert len(ends_ms) == 1
 
 
-def test_the_numbers_are_the_true_ones(cluster: Cluster) -> None:
-    far = cluster.far
+def test_the_numbers_are_the_true_ones(unchanged: Cluster) -> None:
+    far = unchanged.far
     queue = far("GET", QUEUE).json
     assert (queue["messages_ready"], queue["messages_unacknowledged"], queue["consumers"]) == (10, 2, 1)
-    assert (queue["shard"], queue["members"]) == (cluster.shard, [f"n{n}" for n in cluster.holders])
+    assert (queue["shard"], queue["members"]) == (unchanged.shard, [f"n{n}" for n in unchanged.holders])
     assert far("GET", "overview").json["queue_totals"]["messages"] == 13
     status = json.loads(asyncio.run(far.read("/status")))
     assert [(each["name"], each["ready"]) for each in status["queues"]] == [
@@ -81,47 +87,47 @@ def test_the_numbers_are_the_true_ones(cluster: Cluster) -> None:
         ("other", 1),
         ("q", 10),
     ]
-    shard = status["shards"][cluster.shard]
+    shard = status["shards"][unchanged.shard]
     assert [each["node"] for each in shard["replicas"]] == queue["members"]
     assert (shard["leader"], shard["log_bytes"], status["moves"]) == (queue["leader"], 0, [])
 
 
-def test_sums_of_metrics_over_all_nodes_count_each_message_once(cluster: Cluster) -> None:
-    lines = [line for api in cluster.apis.values() for line in asyncio.run(api.read("/metrics")).split("\n")]
+def test_sums_of_metrics_over_all_nodes_count_each_message_once(unchanged: Cluster) -> None:
+    lines = [
+        line for api in unchanged.apis.values() for line in asyncio.run(api.read("/metrics")).split("\n")
+    ]
     assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
 
 
-@pytest.mark.parametrize(
-    "part_bytes_max", [300, pytest.param(remote_search.RESPONSE_BYTES_MAX, marks=pytest.mark.long)]
-)
+@pytest.mark.parametrize("part_bytes_max", [300, remote_search.RESPONSE_BYTES_MAX])
 def test_browsing_gives_the_same_pages(
-    cluster: Cluster, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
+    unchanged: Cluster, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", part_bytes_max)
     for query in ("", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"):
-        near = cluster.near("GET", f"{QUEUE}/messages?{query}").json
-        far = cluster.far("GET", f"{QUEUE}/messages?{query}&until={near['until']}").json
+        near = unchanged.near("GET", f"{QUEUE}/messages?{query}").json
+        far = unchanged.far("GET", f"{QUEUE}/messages?{query}&until={near['until']}").json
         assert near["messages"], query
         assert (_messages(far), far["next"]) == (_messages(near), near["next"]), query
 
 
 def test_a_search_in_parts_reads_no_more_than_one_in_place(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    unchanged: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(search, "SEARCHED_MAX", 6)
     monkeypatch.setattr(remote_search, "QUERY_TIME_BUDGET_S", 0)
-    near = cluster.near("GET", f"{QUEUE}/messages?text=never").json
-    far = cluster.far("GET", f"{QUEUE}/messages?text=never&until={near['until']}").json
+    near = unchanged.near("GET", f"{QUEUE}/messages?text=never").json
+    far = unchanged.far("GET", f"{QUEUE}/messages?text=never&until={near['until']}").json
     assert near["next"] is not None
     assert far == near
 
 
-def test_a_payload_is_downloaded_in_parts(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_payload_is_downloaded_in_parts(unchanged: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", 1)
     monkeypatch.setattr(remote_search, "BODY_PART_BYTES_MAX", 200_000)
-    (last,) = cluster.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
+    (last,) = unchanged.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
     assert last["payload_bytes"] == len(LARGE)
-    assert cluster.far("GET", f"{QUEUE}/messages/{last['id']}/payload").body == LARGE
+    assert unchanged.far("GET", f"{QUEUE}/messages/{last['id']}/payload").body == LARGE
 
 
 def test_operations_on_messages_and_pause(cluster: Cluster) -> None:
@@ -306,13 +312,13 @@ def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.Monke
 
 
 def test_search_of_a_queue_has_only_the_filters_that_are_set(
-    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+    unchanged: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The last release fails on one that it does not know, and needs the first four."""
     sent: list[Any] = []
-    ask = cluster.far.node.queries.ask
+    ask = unchanged.far.node.queries.ask
     monkeypatch.setattr(
-        cluster.far.node.queries, "ask", lambda node, query: sent.append(query) or ask(node, query)
+        unchanged.far.node.queries, "ask", lambda node, query: sent.append(query) or ask(node, query)
     )
-    assert cluster.far("GET", f"{QUEUE}/messages?state=ready&count=1&position=2").status == 200
+    assert unchanged.far("GET", f"{QUEUE}/messages?state=ready&count=1&position=2").status == 200
     assert sent[-1].filters.keys() == {"states", "header", "text", "names", "position", "end", "now_ms"}

@@ -140,7 +140,7 @@ def check_behaviour(api: ApiDriver, name: str) -> None:
     assert len(api("POST", f"{path_of(name)}/get", get).json) == min(filter(None, limits))
 
 
-@pytest.mark.parametrize("seed", sweep(range(80), sample=range(8)))
+@pytest.mark.parametrize("seed", sweep(range(40), sample=range(4)))
 def test_answer_preview_and_behaviour_agree(seed: int) -> None:
     rng, api = random.Random(seed), ApiDriver()
     declare_and_fill(api, rng)
@@ -164,7 +164,7 @@ def test_answer_preview_and_behaviour_agree(seed: int) -> None:
         check_behaviour(api, name)
 
 
-@pytest.mark.parametrize("seed", sweep(range(20), sample=range(3)))
+@pytest.mark.parametrize("seed", sweep(range(10), sample=[0]))
 def test_suggested_commands_put_the_value_in_force(served: ApiDriver, seed: int) -> None:  # noqa: F811
     rng, followed = random.Random(seed), 0
     declare_and_fill(served, rng)

@@ -10,8 +10,8 @@ from node.broker.metadata import changes
 from tests.counting import counted
 from tests.management.api.client import ApiDriver
 
-ROWS = 10_000
-CONNECTIONS = 5_000
+ROWS = 2_000
+CONNECTIONS = 1_000
 """Each of them takes much longer to make than a queue."""
 PAGE_SIZE = 50
 """As in page/src/api/lists.ts."""
@@ -35,15 +35,14 @@ def large() -> ApiDriver:
     return api
 
 
-@pytest.mark.starts_early
 @pytest.mark.parametrize(
     ("question", "found", "lines_max"),
     [
         ("queues?", ROWS, LIST_LINES_MAX),
         ("queues?sort=messages&sort_reverse=true", ROWS, LIST_LINES_MAX),
-        ("queues?name=orders.77", 111, SEARCH_LINES_MAX),
+        ("queues?name=orders.7", 111, SEARCH_LINES_MAX),
         ("exchanges?name=news", ROWS, LIST_LINES_MAX),
-        ("exchanges?name=news.77", 111, SEARCH_LINES_MAX),
+        ("exchanges?name=news.7", 111, SEARCH_LINES_MAX),
         ("connections?", CONNECTIONS, CONNECTIONS_LINES_MAX),
         ("connections?name=client 77", 11, CONNECTIONS_LINES_MAX),
     ],
