@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -65,7 +66,6 @@ def test_chart_accepts_what_the_commands_set() -> None:
     text = "".join(all_blocks()).replace("\\\n", "")
     commands = re.findall(r"(?m)^helm (?:install|upgrade) .*--set .*", text)
     assert commands
-    for command in commands:
-        words = shlex.split(command, comments=True)
-        values = [f"--set={words[at + 1]}" for at, word in enumerate(words) if word == "--set"]
-        assert "kind: StatefulSet" in render(*values), command
+    lines = [shlex.split(command, comments=True) for command in commands]
+    for values in {tuple(value for flag, value in pairwise(words) if flag == "--set") for words in lines}:
+        assert "kind: StatefulSet" in render(*[f"--set={value}" for value in values]), values

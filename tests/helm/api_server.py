@@ -65,13 +65,17 @@ class ApiServer:
         server = self
 
         class Handler(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"  # an installation makes about 90 requests
+            wbufsize = -1  # the head and the body leave together
+            disable_nagle_algorithm = True
+
             def answer(self) -> None:
                 size = int(self.headers.get("Content-Length", 0))
                 body = _decode(self.rfile.read(size))
                 is_apply = self.headers.get("Content-Type", "").startswith("application/apply-patch")
                 code, answer = server.answer("APPLY" if is_apply else self.command, urlsplit(self.path), body)
                 data = json.dumps(answer).encode()
-                self.send_response(code)
+                self.send_response_only(code)
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", str(len(data)))
                 self.end_headers()

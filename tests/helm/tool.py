@@ -12,6 +12,8 @@ from integration.kubernetes.programs import CACHE
 
 CHART = Path(__file__).parents[2] / "deploy/helm/warren"
 IN_MEMORY = Path("/dev/shm")
+SHORT_RUN = {"GOMAXPROCS": "1", "GOGC": "off", "GOMEMLIMIT": "512MiB"}
+"""Go's collector and its idle threads would take a fifth of Helm's processor time."""
 
 
 def find_helm() -> str | None:
@@ -27,7 +29,7 @@ def run_helm(*arguments: str) -> subprocess.CompletedProcess[str]:
     assert HELM is not None, "helm is not installed"
     # Each API server has a new port, so Helm would write and sync a new discovery cache in the home directory.
     with tempfile.TemporaryDirectory(dir=IN_MEMORY if IN_MEMORY.is_dir() else None) as cache:
-        environment = os.environ | {"KUBECACHEDIR": cache}
+        environment = os.environ | SHORT_RUN | {"KUBECACHEDIR": cache}
         return subprocess.run(
             [HELM, *arguments], env=environment, capture_output=True, text=True, timeout=60, check=False
         )
