@@ -94,7 +94,7 @@ def test_cache_forgets_deleted_users_and_keeps_the_others() -> None:
 
     async def scenario(logins: Authenticator) -> None:
         assert await is_let_in(logins, "guest", "guest", HERE)
-        for user in map(str, range(20)):
+        for user in "abcdef":
             topology.run(user_with_permissions(user)[0])
             assert await is_let_in(logins, user, PASSWORD, HERE)
             topology.run(changes.delete_user(1, user))

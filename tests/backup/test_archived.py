@@ -41,6 +41,7 @@ def upload_golden(store: FlakyStore) -> list[str]:
     return Catalog(open_target(ADDRESS)).ids
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("is_encrypted", [False, True])
 @pytest.mark.parametrize("is_retrieved", [False, True])
 @pytest.mark.parametrize("storage_class", CLASSES)
@@ -96,6 +97,7 @@ def test_keep_spares_a_backup_whose_manifest_is_archived(store: FlakyStore, clus
     assert any("manifests are archived" in note for note in cluster.notes)
 
 
+@pytest.mark.each_choice
 @pytest.mark.parametrize("storage_class", ["GLACIER", "INTELLIGENT_TIERING"])
 @pytest.mark.parametrize("word", ["entries", "manifests"])
 def test_who_needs_an_archived_file_is_told_to_retrieve_it(

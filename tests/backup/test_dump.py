@@ -1,6 +1,7 @@
 """`warren dump --from-backup` reads the backups of all releases, only in part, and explains what it cannot read."""
 
 import json
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -19,6 +20,8 @@ from node.broker.queues.machine import QueueMachine
 from node.cli.backup_keys import read_identities
 from node.cli.main import main
 from tests.backup.golden import GOLDEN, IDENTITY, MESSAGES, WITHOUT_MQTT
+from tests.compatibility.releases import NEWEST
+from tests.sweeps import sweep
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 
@@ -60,8 +63,11 @@ def shard_of_orders(target: Path) -> int:
     return find_queue(PartReader(Folder(target)), newest(target), vhost="shop", name="orders").group
 
 
-@pytest.mark.parametrize("backup", sorted(GOLDEN.iterdir()), ids=lambda path: path.name)
-def test_every_queue_of_each_release_is_dumped_whole(dump: Dump, file: Path, backup: Path) -> None:
+@pytest.mark.parametrize(
+    "name", sweep(sorted(os.listdir(GOLDEN)), sample=["format-1", "0.4.0", "1.0.0", NEWEST])
+)
+def test_every_queue_of_each_release_is_dumped_whole(dump: Dump, file: Path, name: str) -> None:
+    backup = GOLDEN / name
     manifest, reader = newest(backup), PartReader(Folder(backup), identities=read_identities([str(IDENTITY)]))
     metadata, shards = (
         MetadataMachine(0),

@@ -1,12 +1,15 @@
 """A file that is too large or too deep gets one line, from a command that has little memory."""
 
 import io
-import subprocess
+import multiprocessing
+import resource
 import sys
 from pathlib import Path
 
 import pytest
 
+import node.app  # noqa: F401 - or each fork for `serve` would load it
+from node.cli.main import main
 from node.config.input_files import (
     CHUNK_BYTES,
     DEFINITIONS,
@@ -19,20 +22,25 @@ from node.config.input_files import (
 )
 from node.config.settings import ConfigError, load
 
-ROOT = Path(__file__).parents[2]
+GROWTH_BYTES_MAX = 200 << 20
 NO_NODE = "--url=http://guest:guest@127.0.0.1:1"
 """Each command fails at its file, before it would connect."""
 
 
-def run_with_little_memory(command: str, stdin: Path) -> subprocess.CompletedProcess[str]:
-    with stdin.open("rb") as stream:
-        return subprocess.run(
-            ["prlimit", f"--data={256 << 20}", sys.executable, "-m", "node", *command.split()],
-            cwd=ROOT,
-            stdin=stream,
-            capture_output=True,
-            text=True,
-        )
+def run_with_little_memory(command: str, stdin: Path) -> int | None:
+    """The exit code of a command in a fork of this process, which may grow by `GROWTH_BYTES_MAX`."""
+
+    def run() -> None:
+        data_pages = int(Path("/proc/self/statm").read_text().split()[5])
+        limit = data_pages * resource.getpagesize() + GROWTH_BYTES_MAX
+        resource.setrlimit(resource.RLIMIT_DATA, (limit, limit))
+        sys.stdin = stdin.open()
+        sys.exit(main(command.split()))
+
+    child = multiprocessing.get_context("fork").Process(target=run)
+    child.start()
+    child.join()
+    return child.exitcode
 
 
 @pytest.mark.parametrize(
@@ -47,18 +55,22 @@ def run_with_little_memory(command: str, stdin: Path) -> subprocess.CompletedPro
         (f"mqtt import --acl /dev/zero {NO_NODE}", 1, "does not begin like a file of Mosquitto"),
     ],
 )
-def test_endless_input_gets_one_line(command: str, code: int, text: str) -> None:
-    done = run_with_little_memory(command, Path("/dev/zero"))
-    assert (done.returncode, done.stderr.count("\n")) == (code, 1), done.stderr
-    assert text in done.stderr
+def test_endless_input_gets_one_line(
+    command: str, code: int, text: str, capfd: pytest.CaptureFixture[str]
+) -> None:
+    assert run_with_little_memory(command, Path("/dev/zero")) == code
+    (line,) = capfd.readouterr().err.splitlines()
+    assert text in line
 
 
-def test_file_within_its_limit_that_exceeds_the_memory_gets_one_line(tmp_path: Path) -> None:
+def test_file_within_its_limit_that_exceeds_the_memory_gets_one_line(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str]
+) -> None:
     file = tmp_path / "definitions.json"
     file.write_bytes(b'{"queues": [' + b"[]," * 10_000_000 + b"[]]}")
-    done = run_with_little_memory(f"definitions import {NO_NODE}", file)
-    assert (done.returncode, done.stderr.count("\n")) == (1, 1), done.stderr
-    assert "out of memory" in done.stderr
+    assert run_with_little_memory(f"definitions import {NO_NODE}", file) == 1
+    (line,) = capfd.readouterr().err.splitlines()
+    assert "out of memory" in line
 
 
 @pytest.mark.parametrize(

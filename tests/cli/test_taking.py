@@ -67,6 +67,7 @@ def test_a_look_costs_nothing(capsys: pytest.CaptureFixture[str], arguments: dic
 
 
 @pytest.mark.usefixtures("served")
+@pytest.mark.each_choice
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("line", ["get jobs --ack --count 10", "consume jobs"])
 @pytest.mark.parametrize(

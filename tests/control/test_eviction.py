@@ -20,11 +20,16 @@ MARGIN_BYTES = 10 * MESSAGE_BYTES
 REVIEW_MS = 8_000
 
 
+@pytest.fixture(autouse=True)
+def small_margin(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+
+
 @pytest.fixture
 def fleet(monkeypatch: pytest.MonkeyPatch) -> Fleet:
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
+    """One node, for the rules by which each node judges alone."""
     monkeypatch.setattr(stalls, "STALL_MS", 4_000)
-    return Fleet()
+    return Fleet(1)
 
 
 def subscribe(fleet: Fleet, client_id: str, *filters: str) -> Device:
@@ -50,12 +55,12 @@ def set_disks(
     fleet: Fleet,
     free_bytes: int,
     *,
-    nodes: tuple[int, ...] = (1, 2, 3),
+    nodes: tuple[int, ...] = (),
     shard_bytes: int = 0,
     space_bytes: int = 0,
 ) -> None:
     gauges = DiskGauges(lambda _: shard_bytes, lambda: free_bytes, space=lambda: Space(space_bytes))
-    for node in nodes:
+    for node in nodes or fleet.cores:
         fleet.cores[node].loops.usage_reports._disk = gauges
 
 
@@ -63,7 +68,8 @@ def survivors(fleet: Fleet, *client_ids: str) -> list[str]:
     return [each for each in client_ids if session_queue_name(each) in fleet.queue_names()]
 
 
-def test_all_nodes_at_once_end_only_the_largest_and_its_client_is_told(fleet: Fleet) -> None:
+def test_all_nodes_at_once_end_only_the_largest_and_its_client_is_told() -> None:
+    fleet = Fleet()
     leave_backlogs(fleet, a=40, b=50, c=41, d=3)
     set_disks(fleet, MARGIN_BYTES)
     fleet.wait(REVIEW_MS)
@@ -91,7 +97,8 @@ def test_connected_client_loses_its_session_only_if_it_has_stalled(
     assert fleet.persistent("a").connack.is_present == bool(expected)
 
 
-def test_node_does_not_act_in_the_turn_of_another(fleet: Fleet) -> None:
+def test_node_does_not_act_in_the_turn_of_another() -> None:
+    fleet = Fleet()
     leave_backlogs(fleet, a=50, b=40, c=30)
     for node, expected in ((1, "bc"), (2, "bc"), (1, "c")):
         if node == 2:
@@ -104,7 +111,8 @@ def test_node_does_not_act_in_the_turn_of_another(fleet: Fleet) -> None:
 
 
 @pytest.mark.long
-def test_next_session_ends_if_the_disk_stays_full(fleet: Fleet) -> None:
+def test_next_session_ends_if_the_disk_stays_full() -> None:
+    fleet = Fleet()
     leave_backlogs(fleet, a=50, b=40)
     set_disks(fleet, 0)
     fleet.wait(TURN_MS + 2 * REVIEW_MS)
@@ -140,11 +148,8 @@ def test_session_stays_while_the_disk_gains_space(fleet: Fleet) -> None:
 
 
 @pytest.mark.parametrize(("is_one_connected", "expected"), [(True, "abcd"), (False, "d")])
-def test_sessions_with_the_same_messages_end_all_or_none(
-    is_one_connected: bool, expected: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
-    fleet = Fleet(shards=1)
+def test_sessions_with_the_same_messages_end_all_or_none(is_one_connected: bool, expected: str) -> None:
+    fleet = Fleet(1, shards=1)
     devices = [subscribe(fleet, each, "t") for each in "abc"]
     for device in devices[is_one_connected:]:
         device.drop()
@@ -177,14 +182,14 @@ def test_backlogs_must_have_taken_half_of_the_space_that_the_node_once_had(
 ) -> None:
     """The rest has gone to the files of another program."""
     leave_backlogs(fleet, a=50)
-    set_disks(fleet, 0, nodes=(3,), space_bytes=space_bytes)
+    set_disks(fleet, 0, space_bytes=space_bytes)
     fleet.wait(REVIEW_MS)
     assert survivors(fleet, "a") == [*expected]
 
 
 def test_space_that_is_taken_again_before_it_shows_lets_the_next_session_end(fleet: Fleet) -> None:
     leave_backlogs(fleet, a=50, b=40)
-    set_disks(fleet, 0, nodes=(1,))
+    set_disks(fleet, 0)
     fleet.wait(REVIEW_MS)
     assert survivors(fleet, *"ab") == ["b"]
     fill(fleet, "b", 50)
@@ -217,14 +222,13 @@ def test_process_reckons_with_the_others_on_its_disk(
     monkeypatch.setattr(eviction, "MARGIN_BYTES_MAX", MARGIN_BYTES)
     leave_backlogs(fleet, a=50)
     monkeypatch.setattr(fleet.cores[1].loops.usage_reports, "sibling_backlogs", lambda: {4: sibling})
-    set_disks(fleet, 0, nodes=(1,), space_bytes=200_000)
+    set_disks(fleet, 0, space_bytes=200_000)
     fleet.wait(REVIEW_MS)
     assert survivors(fleet, "a") == [*expected]
 
 
-def test_replica_goes_to_a_node_with_room_before_anything_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_replica_goes_to_a_node_with_room_before_anything_is_lost() -> None:
     """These gauges raise no alarm, so the replica does not leave, as if its zone forbade that."""
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
     fleet = Fleet(4, shards=1)
     leave_backlogs(fleet, a=50)
     set_disks(fleet, -1, nodes=(next(node for node, core in fleet.cores.items() if core.shards),))
@@ -264,10 +268,9 @@ def reject_into_nowhere(fleet: Fleet, count: int, *, also_to: str = "", **argume
     ],
 )
 def test_waiting_dead_letters_are_evicted_and_their_queue_stays(
-    options: dict[str, str], evicted: int, monkeypatch: pytest.MonkeyPatch
+    options: dict[str, str], evicted: int
 ) -> None:
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
-    fleet = Fleet(shards=1)
+    fleet = Fleet(3 if evicted else 1, shards=1)
     reject_into_nowhere(fleet, 25, **options)
     set_disks(fleet, 0)
     fleet.wait(REVIEW_MS)
@@ -278,9 +281,8 @@ def test_waiting_dead_letters_are_evicted_and_their_queue_stays(
     assert sum([core.loops.eviction.losses.messages.total() for core in fleet.cores.values()]) == evicted
 
 
-def test_dead_letters_stay_until_the_upgrade_has_ended(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(eviction, "MARGIN_BYTES_MIN", MARGIN_BYTES)
-    fleet = Fleet(shards=1, upgraded_from=Behaviour.RELEASE_1_3)
+def test_dead_letters_stay_until_the_upgrade_has_ended() -> None:
+    fleet = Fleet(1, shards=1, upgraded_from=Behaviour.RELEASE_1_3)
     reject_into_nowhere(fleet, 25)
     set_disks(fleet, 0)
     fleet.wait(REVIEW_MS)

@@ -42,6 +42,11 @@ STRING_OR_COMMENT = re.compile(
     "|".join([r"#[^\n]*", *(rf"{quote}(?:[^\\]|\\.)*?{quote}" for quote in ('"' * 3, "'" * 3, '"', "'"))]),
     re.DOTALL,
 )
+FAR_FROM_NEXT_DEFINITION = re.compile(
+    rf"(?m)^( *)(?:async )?def .*\n(?:(?!\1(?:async def|def|class) ).*\n){{{FUNCTION_LINES_MAX}}}"
+)
+"""A file without a match has no long function, and need not be parsed."""
+DOCSTRING_OR_NOTHING = re.compile(r'(?:#.*|\s)*+(?:r?"""\s*[^"\s]|\Z)')
 TEXT_SUFFIXES = (
     ".py",
     ".pyx",
@@ -107,7 +112,7 @@ def statements(parent: ast.AST) -> Iterator[ast.AST]:
 class Outline(NamedTuple):
     """What the rules need of a module. Each is parsed once, and the trees of all are too large to keep."""
 
-    docstring: str | None  # None: the module is empty
+    docstring: str
     function_lines: dict[str, int]  # by line and name
     definitions: dict[str, int]  # the line of each; a class with keywords registers itself, and is left out
     docstring_starts: set[int]
@@ -117,7 +122,7 @@ class Outline(NamedTuple):
 @cache
 def outline(file: Path) -> Outline:
     tree = ast.parse(file.read_text())
-    found = Outline((ast.get_docstring(tree) or "") if tree.body else None, {}, {}, set(), [])
+    found = Outline(ast.get_docstring(tree) or "", {}, {}, set(), [])
     for item in statements(tree):
         if isinstance(item, ast.FunctionDef | ast.AsyncFunctionDef):
             body = item.body[1:] if ast.get_docstring(item, clean=False) is not None else item.body
@@ -143,6 +148,7 @@ def test_functions_are_short() -> None:
     assert [
         f"{name(file)}:{function}: {lines} lines"
         for file in sources(*CODE)
+        if FAR_FROM_NEXT_DEFINITION.search(file.read_text())
         for function, lines in outline(file).function_lines.items()
         if lines > FUNCTION_LINES_MAX
     ] == []
@@ -150,14 +156,14 @@ def test_functions_are_short() -> None:
 
 def test_modules_say_what_they_are() -> None:
     """A module opens with a docstring; an empty one needs none."""
-    assert [name(file) for file in sources(*CODE) if outline(file).docstring == ""] == []
+    assert [name(file) for file in sources(*CODE) if not DOCSTRING_OR_NOTHING.match(file.read_text())] == []
 
 
 def test_first_sentence_ends() -> None:
     """The first paragraph of a module's docstring is a sentence, of any length."""
     wrong = []
     for file in sources(*PRODUCT):
-        first = (outline(file).docstring or "").split("\n\n")[0].strip()
+        first = outline(file).docstring.split("\n\n")[0].strip()
         if first and first[-1] not in ".:;)":
             wrong.append(name(file))
     assert wrong == []
