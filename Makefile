@@ -128,7 +128,7 @@ golden: install ## rewrite the golden files; read the diff line by line
 	$(PYTEST) --rewrite tests
 
 reference: install ## regenerate the references for settings, commands, HTTP API and metrics in docs/reference
-	$(PYTEST) --rewrite tests/docs/test_reference.py
+	$(PYTEST) --rewrite tests/docs/test_reference.py integration/docs/test_metrics_reference.py
 
 golden-log: install ## make the logs of a new version of behaviour, see docs/internals/versioning.md
 	$(BIN)/python -m tests.broker.golden_log

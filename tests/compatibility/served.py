@@ -125,8 +125,8 @@ class Served:
 
 
 @contextlib.contextmanager
-def serving(sources: Path, directory: Path) -> Iterator[Served]:
-    """Run the program of these sources, with clients of AMQP and MQTT that have published and consume."""
+def serving(directory: Path, sources: Path | None = None) -> Iterator[Served]:
+    """Run this program, or that of other sources, with clients of AMQP and MQTT that have published and consume."""
     alone = {"cluster_secret": None, "shards": 1}
     short = {"store_size_bytes_max": 1 << 30, "disk_free_bytes_min": (1 << 30) - 1}
     usual, alarmed = (
@@ -134,7 +134,8 @@ def serving(sources: Path, directory: Path) -> Iterator[Served]:
         MqttCluster(directory / "usual", {**alone, "mqtt_session_messages_max": 1000}, nodes=1),
         Cluster(directory / "alarmed", 1, alone | short),
     )
-    usual["n1"].program = alarmed["n1"].program = program(sources)
+    if sources is not None:
+        usual["n1"].program = alarmed["n1"].program = program(sources)
     open_stream_ports(usual)
     node = usual["n1"]
     with contextlib.closing(alarmed), usual, alarmed, furnished(node), _with_links(node), _with_streams(node):

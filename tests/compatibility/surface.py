@@ -7,6 +7,7 @@ release before.
 """
 
 import argparse
+import re
 import subprocess
 import sys
 import time
@@ -15,15 +16,29 @@ from pathlib import Path
 from integration.harness import temporary_directory
 from tests.compatibility.chart_values import chart_values
 from tests.compatibility.releases import NEWEST, PACKAGES, check_out
+from tests.compatibility.removals import REMOVALS
 from tests.compatibility.served import serving
 
 HERE = Path(__file__).parent
+DECLARED = ("command", "flag", "choice", "setting", "helm", "alarm", "log-area")
+SERVED = ("route", "parameter", "body", "field", "metric", "label")
+"""The kinds of line that a program declares, and those that only a running node shows."""
 LOOKS = 3
 """What is not seen each time, a second apart, depends on the moment and is no promise."""
 
 
 def recorded() -> set[str]:
     return set(_file(NEWEST).read_text().splitlines())
+
+
+def offered(*kinds: str) -> set[str]:
+    """The recorded lines of these kinds."""
+    return {line for line in recorded() if line.split()[0] in kinds}
+
+
+def removed(*kinds: str) -> set[str]:
+    """The recorded lines of these kinds whose removal is announced."""
+    return {line for line in offered(*kinds) if any(re.search(each, line) for each in REMOVALS.values())}
 
 
 def declared(sources: Path) -> set[str]:
@@ -35,7 +50,7 @@ def declared(sources: Path) -> set[str]:
 def record(release: str) -> None:
     with temporary_directory() as directory:
         sources = check_out(release, directory / "sources", (*PACKAGES, "deploy"))
-        with serving(sources, directory) as served:
+        with serving(directory, sources) as served:
             seen = served.lines()
             for _ in range(LOOKS - 1):
                 time.sleep(1)

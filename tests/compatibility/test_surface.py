@@ -1,4 +1,4 @@
-"""Each command, setting, route and Helm value of the last release works, or has its step in the changelog."""
+"""Each command, setting and Helm value of the last release works, or has its step in the changelog."""
 
 import os
 import re
@@ -7,24 +7,11 @@ from unittest import mock
 
 import pytest
 
-from integration.harness import wait_for
 from node.cli.main import main
 from node.config.settings import ConfigError, load
 from tests.compatibility.releases import NEWEST, ROOT
 from tests.compatibility.removals import REMOVALS
-from tests.compatibility.served import WAIT_S_MAX, serving
-from tests.compatibility.surface import declared, recorded
-
-DECLARED = ("command", "flag", "choice", "setting", "helm", "alarm", "log-area")
-SERVED = ("route", "parameter", "body", "field", "metric", "label")
-
-
-def offered(*kinds: str) -> set[str]:
-    return {line for line in recorded() if line.split()[0] in kinds}
-
-
-def removed(*kinds: str) -> set[str]:
-    return {line for line in offered(*kinds) if any(re.search(each, line) for each in REMOVALS.values())}
+from tests.compatibility.surface import DECLARED, SERVED, declared, offered, recorded, removed
 
 
 def refusal(file: Path | None = None, **variables: str) -> str:
@@ -76,13 +63,3 @@ def test_removed_setting_is_refused_in_each_source(
         with pytest.raises(SystemExit, match="2"):
             main(["serve", "--check", flag, "1"])
         assert flag in capsys.readouterr().err
-
-
-@pytest.mark.starts_early
-def test_routes_fields_and_metrics_stay(tmp_path: Path) -> None:
-    """Some fields, such as rates, come only after a node has run for a moment."""
-    missing = offered(*SERVED) - removed(*SERVED)
-    with serving(ROOT, tmp_path) as served:
-        wait_for(lambda: missing.difference_update(served.lines()) or not missing, WAIT_S_MAX, every_s=0.5)
-        assert served.lines() & removed(*SERVED) == set()
-    assert sorted(missing) == []

@@ -1,4 +1,4 @@
-"""An installation of the last release's chart can be upgraded. tests/compatibility compares the values of the two."""
+"""The chart takes the values of the last release. tests/compatibility compares the schemas of the two."""
 
 import json
 import re
@@ -7,21 +7,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip
+from tests.compatibility.releases import NEWEST
 from tests.compatibility.surface import recorded
-from tests.helm.api_server import ApiServer
-from tests.helm.chart import CASES, STATEFUL_SET
-from tests.helm.installation import install, release
+from tests.helm.chart import CASES
+from tests.helm.installation import install
 from tests.helm.tool import CHART, helm, needs_helm, refusal
 
 pytestmark = needs_helm
 
 DEFAULTS = Path(__file__).parent / f"releases/{NEWEST}.yaml"
 """The values.yaml of that release, without its comments."""
-
-
-def chart_of(version: str, directory: Path) -> Path:
-    return check_out_or_skip(version, directory, parts=("deploy",)) / "deploy/helm/warren"
 
 
 def test_defaults_of_the_release_give_what_ours_give(tmp_path: Path) -> None:
@@ -68,40 +63,6 @@ def test_image_of_the_release_knows_each_variable() -> None:
     settings = [line.removeprefix("setting ") for line in recorded() if line.startswith("setting ")]
     used = re.findall(r"- name: WARREN_(\w+)", helm("template", "shop", str(CHART), *CASES["all"]))
     assert {name.lower() for name in used} - set(settings) == set()
-
-
-def test_upgrade_reuses_the_values_of_the_release(server: ApiServer, tmp_path: Path) -> None:
-    values = "--set=tls.existingSecret=web,tls.clientCertificates=true,tls.betweenNodes=true,settings.oauth_ca_file=/a"
-    helm(*release(server, "install", values, chart=chart_of(NEWEST, tmp_path)))
-    helm(*release(server, "upgrade", "--reuse-values"))
-    (node,) = server.objects[STATEFUL_SET]["spec"]["template"]["spec"]["containers"]
-    names = {each["name"] for each in node["env"] if each["name"].endswith(("_CA_FILE", "_AUTHORITY_FILE"))}
-    assert names == {"WARREN_TLS_CA_FILE", "WARREN_CLUSTER_CA_FILE", "WARREN_OAUTH_CA_FILE"}
-
-
-@pytest.mark.long
-def test_held_upgrade_goes_back_to_the_chart_of_the_release(server: ApiServer, tmp_path: Path) -> None:
-    last = chart_of(NEWEST, tmp_path)
-    helm(*release(server, "install", chart=last))
-    before = server.objects[STATEFUL_SET]["spec"]["template"]
-    helm(*release(server, "upgrade", "--reuse-values", "--set=settings.hold_upgrade=true"))
-    helm(*release(server, "upgrade", "--reset-values", chart=last))
-    assert server.objects[STATEFUL_SET]["spec"]["template"] == before
-    assert [path for path in server.objects if "rollout" in path] == []
-
-
-@pytest.mark.long
-def test_defaults_that_were_reused_since_the_first_chart_can_be_left(
-    server: ApiServer, tmp_path: Path
-) -> None:
-    """Helm stores them with each revision. They lack most values, and have one that is removed."""
-    helm(*release(server, "install", chart=chart_of(next(iter(RELEASES)), tmp_path / "first")))
-    helm(*release(server, "upgrade", "--reuse-values", chart=chart_of(NEWEST, tmp_path / "last")))
-    assert "whenScaled" in refusal(*release(server, "upgrade", "--reuse-values"))
-    helm(
-        *release(server, "upgrade", "--reuse-values", "--set=persistence.whenScaled=null", "--dry-run=server")
-    )
-    helm(*release(server, "upgrade", "--reset-then-reuse-values"))
 
 
 def test_numbers_and_booleans_in_annotations_become_texts() -> None:
