@@ -53,7 +53,8 @@ def is_for_every_protocol(marks: list[pytest.Mark]) -> bool:
     """Some need what only a few protocols have, such as transactions, and some choose their protocols themselves."""
     values = {mark.args[0]: mark.args[1] for mark in marks if mark.name == "parametrize"}
     if "dialect" in values:
-        return {each.protocol for each in values["dialect"]} >= PROTOCOLS.keys()
+        dialects = [each if isinstance(each, Dialect) else each.values[0] for each in values["dialect"]]
+        return {each.protocol for each in dialects} >= PROTOCOLS.keys()
     return not values.keys() & {"protocol", "protocols"}
 
 

@@ -27,7 +27,7 @@ globals().update(
     copy
     for file in sweep(FILES, sample=[each for each in FILES if each.stem in SAMPLE])
     if file.stem != "test_registration"  # it has no client: it compares the product's tables
-    if file.stem != "test_remote_backends"  # it has a `broker` of its own, and so a module here
+    if file.stem not in ("test_handovers", "test_remote_backends")  # each has its fixtures, and a module here
     for copy in copies_of(file.stem).items()
 )
 
