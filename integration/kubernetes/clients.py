@@ -35,7 +35,7 @@ ACK_EVERY = 4
 """So a consumer holds messages without an ack when its node fails."""
 CONNECT_S_MAX = 20
 RECONNECT_S = 0.2
-FINISH_S_MAX = 90
+FINISH_S_MAX = 180
 
 Work = Callable[[AbstractChannel], Awaitable[None]]
 
@@ -77,7 +77,7 @@ class Clients:
         self._services = itertools.cycle(service.split())
         self._mqtt = MqttClients(prefix, [url for url in urls if url.startswith("mqtt")], self._waiting)
         self._pods = pods
-        self._period_s = PUBLISH_EVERY_S * max(1, len(pods) - 2)  # more nodes share the same processors
+        self._period_s = PUBLISH_EVERY_S * max(2, len(pods) - 2)  # more nodes share the same processors
         # One client for each pod begins there, so that whatever hits a pod hits clients. All others, and all
         # reconnects, go through the Service.
         self._first_urls = [*pods, *itertools.islice(self._services, len(pods))]

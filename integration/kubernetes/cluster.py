@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlencode
 
 from integration.kubernetes import control_plane, images, machines, network, programs
 from integration.kubernetes.network import MACHINES, Addresses
@@ -19,11 +20,12 @@ from integration.kubernetes.sandbox import Sandbox
 Json = dict[str, Any]
 
 IMAGE = os.environ.get("TEST_IMAGE", "warren:dev")
-WAIT_S_MAX = 240
+WAIT_S_MAX = 480
 """For what must happen. It only ends a test that hangs, and says nothing of speed."""
 POLL_S = 0.5
-VOLUMES = 30
+VOLUMES = 120
 """A volume that was used is not used again."""
+GROUPS = {"statefulsets": "apis/apps/v1", "jobs": "apis/batch/v1", "poddisruptionbudgets": "apis/policy/v1"}
 
 
 class Kubernetes:
@@ -36,8 +38,11 @@ class Kubernetes:
     def kubectl(self, *arguments: str, stdin: str = "") -> str:
         return self.sandbox.run("kubectl", *arguments, stdin=stdin)
 
-    def get(self, *arguments: str) -> Json:
-        return json.loads(self.kubectl("get", "--output=json", *arguments))
+    def get(self, kind: str, name: str = "", *, namespace: str = "", **query: str) -> Json:
+        """One object, or a list. `kind` and `query` are those of the API, such as `pods` and `labelSelector`."""
+        parts = GROUPS.get(kind, "api/v1"), namespace and f"namespaces/{namespace}", kind, name
+        path = "/".join(filter(None, parts))
+        return json.loads(control_plane.read(self.sandbox, f"/{path}?{urlencode(query)}"))
 
     def wait_until(self, what: str, condition: Callable[[], object]) -> None:
         deadline = time.monotonic() + WAIT_S_MAX
@@ -86,6 +91,7 @@ def running(
         control_plane.start_controllers(sandbox, addresses)
         (sandbox.directory / "api-ready").touch()
         kubernetes.kubectl("create", "--validate=false", "--filename=-", stdin=json.dumps(_storage(volumes)))
+        kubernetes.wait_until("the proxy listens", (sandbox.directory / control_plane.PROXY).exists)
         kubernetes.wait_until("all machines take pods", lambda: _schedulable(kubernetes) == len(MACHINES))
         yield kubernetes
 

@@ -1,40 +1,31 @@
-"""One Kubernetes for each module, and the chart in it.
+"""One Kubernetes for all modules that do not bring their own, and the chart in it.
 
 Where Kubernetes cannot run, the tests end with one line that says what is missing.
 """
 
-import uuid
 from collections.abc import Generator, Iterator
 
 import pytest
 
-from integration.kubernetes import cluster, network
+from integration.kubernetes import network
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.deployment import Deployment
-from integration.kubernetes.programs import Missing
 from integration.kubernetes.release import WITH_MQTT, Release
+from integration.kubernetes.scenes import new_release, running_or_exit
+
+
+@pytest.fixture(scope="session")
+def kubernetes() -> Iterator[Kubernetes]:
+    with running_or_exit(network.IPV4) as running:
+        yield running
 
 
 @pytest.fixture(scope="module")
-def addresses() -> network.Addresses:
-    return network.IPV4
-
-
-@pytest.fixture(scope="module")
-def kubernetes(addresses: network.Addresses) -> Iterator[Kubernetes]:
-    try:
-        with cluster.running(addresses) as running:
-            yield running
-    except Missing as error:
-        pytest.exit(str(error), returncode=1)
-
-
-@pytest.fixture(scope="module")
-def installed(kubernetes: Kubernetes) -> Release:
+def installed(kubernetes: Kubernetes) -> Iterator[Release]:
     """The chart with its default values, and the ports for MQTT."""
-    release = Release(kubernetes, "sales")
-    release.deploy(WITH_MQTT)
-    return release
+    with new_release(kubernetes) as release:
+        release.deploy(WITH_MQTT)
+        yield release
 
 
 @pytest.fixture
@@ -46,10 +37,8 @@ def release(installed: Release) -> Release:
 
 @pytest.fixture
 def blank(kubernetes: Kubernetes) -> Iterator[Release]:
-    """A namespace of the test's own, without the chart. Its pods end with the test."""
-    release = Release(kubernetes, f"test-{uuid.uuid4().hex[:8]}")
-    yield release
-    release.kubectl("delete", "statefulsets,cronjobs", "--all")
+    with new_release(kubernetes) as release:
+        yield release
 
 
 @pytest.hookimpl(wrapper=True)

@@ -1,15 +1,19 @@
 """etcd, the API server, the controllers, the scheduler and DNS, as plain processes in the sandbox."""
 
+import http.client
 import json
 import secrets
+import socket
+from contextlib import closing
 
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 from integration.kubernetes.network import Addresses, in_url
-from integration.kubernetes.sandbox import Sandbox
+from integration.kubernetes.sandbox import COMMAND_S_MAX, Sandbox
 
 CERTIFICATE = "certificates/apiserver.crt"
+PROXY = "api.sock"
 COREFILE = """\
 .:53 {{
     bind {address}
@@ -53,6 +57,19 @@ def start_controllers(sandbox: Sandbox, addresses: Addresses) -> None:
     )  # fmt: skip
     (sandbox.directory / "Corefile").write_text(COREFILE.format(address=addresses.hub))
     sandbox.start("coredns", "coredns", "-conf", "Corefile")
+    sandbox.start("kubectl-proxy", "kubectl", "proxy", f"--unix-socket={PROXY}")
+
+
+def read(sandbox: Sandbox, path: str) -> bytes:
+    """Ask the API server from outside the sandbox. To poll with kubectl would take as much as the cluster itself."""
+    with closing(http.client.HTTPConnection("localhost")) as connection:
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(COMMAND_S_MAX)
+        connection.sock.connect(str(sandbox.directory / PROXY))
+        connection.request("GET", path)
+        response = connection.getresponse()
+        assert response.status == 200, f"{path}: {response.read()!r}"
+        return response.read()
 
 
 def _write_credentials(sandbox: Sandbox, host: str) -> None:

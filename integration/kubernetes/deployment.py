@@ -46,11 +46,15 @@ class Deployment(ABC):
         """Run a kubectl that may fail."""
         return self.kubernetes.sandbox.attempt("kubectl", self._scope, *arguments)
 
-    def get(self, *arguments: str) -> Json:
-        return self.kubernetes.get(self._scope, *arguments)
+    def get(self, kind: str, name: str = "", **query: str) -> Json:
+        return self.kubernetes.get(kind, name, namespace=self.namespace, **query)
 
     def pods(self) -> dict[str, Json]:
-        return {pod["metadata"]["name"]: pod for pod in self.get("pods", self.selector)["items"]}
+        pods = self.get("pods", labelSelector=self.selector)["items"]
+        return {pod["metadata"]["name"]: pod for pod in pods}
+
+    def volume(self, claim: str) -> str:
+        return self.get("persistentvolumeclaims", claim)["spec"]["volumeName"]
 
     def delete_pods(self, *names: str) -> None:
         """Wait until they are gone. kubectl's own wait can go on for ever, if a new pod takes the name at once."""
@@ -79,7 +83,7 @@ class Deployment(ABC):
         """Wait until all pods are ready and up to date, and each finds the cluster whole and at rest."""
 
         def is_healthy() -> bool:
-            stateful_set = self.get("statefulset", self.stateful_set)
+            stateful_set = self.get("statefulsets", self.stateful_set)
             state = stateful_set["status"]
             if state.get("observedGeneration") != stateful_set["metadata"]["generation"]:
                 return False
@@ -92,9 +96,8 @@ class Deployment(ABC):
 
     def describe(self) -> str:
         """What helps to understand a failure."""
-        logs = self.attempt(
-            "logs", self.log_selector, "--all-containers", "--ignore-errors", "--prefix", "--tail=60"
-        ).stdout
+        options = "--all-containers", "--ignore-errors", "--prefix", "--tail=60"
+        logs = self.attempt("logs", f"--selector={self.log_selector}", *options).stdout
         events = self.attempt("get", "events", "--sort-by=.lastTimestamp").stdout.splitlines()[-25:]
         return "\n".join([self.attempt("get", "pods", "--output=wide").stdout, logs, *events])
 

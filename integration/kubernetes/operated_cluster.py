@@ -13,7 +13,7 @@ from integration.kubernetes.operator_objects import NAME, REQUIRED_PLUGINS, STAT
 
 class OperatedCluster(Deployment):
     service, stateful_set = NAME, STATEFUL_SET
-    selector = log_selector = f"--selector=app.kubernetes.io/name={NAME}"
+    selector = log_selector = f"app.kubernetes.io/name={NAME}"
     spec = Spec()
 
     @property

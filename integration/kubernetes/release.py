@@ -13,7 +13,7 @@ from tests.helm.tool import CHART
 NAME = "shop"
 FULL_NAME = "shop-warren"
 PODS = tuple(f"{FULL_NAME}-{number}" for number in range(3))
-SELECTOR = "--selector=app.kubernetes.io/name=warren"
+SELECTOR = "app.kubernetes.io/name=warren"
 AS_INSTALLER = "--kube-as-user=installer"
 WITH_MQTT = "--set=mqtt.enabled=true,mqtt.webSocket=true"
 
@@ -23,7 +23,7 @@ class Release(Deployment):
 
     service = stateful_set = FULL_NAME
     selector = SELECTOR
-    log_selector = f"--selector=app.kubernetes.io/instance={NAME}"
+    log_selector = f"app.kubernetes.io/instance={NAME}"
 
     def __init__(self, kubernetes: Kubernetes, namespace: str) -> None:
         super().__init__(kubernetes, namespace)
@@ -75,5 +75,5 @@ class Release(Deployment):
 
     @functools.cached_property
     def login(self) -> str:
-        data = self.get("secret", f"{FULL_NAME}-auth")["data"]
+        data = self.get("secrets", f"{FULL_NAME}-auth")["data"]
         return ":".join(base64.b64decode(data[key]).decode() for key in ("user", "password"))

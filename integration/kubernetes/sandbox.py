@@ -7,7 +7,8 @@ from pathlib import Path
 from typing import Any, Self
 
 HERE = Path(__file__).parent
-COMMAND_S_MAX = 120
+COMMAND_S_MAX = 500
+"""It only ends a command that hangs. Helm and kubectl wait for pods."""
 LOG_LINES = 15
 
 

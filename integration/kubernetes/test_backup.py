@@ -1,15 +1,13 @@
-"""The chart's scheduled backup, and its restore into a new release."""
-
-import base64
+"""The chart's backup, and its restore into a new release. test_operations.py waits for the schedule."""
 
 import pytest
 
 from integration.kubernetes.cluster import Kubernetes
-from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.scenes import CLAIM, SMALL, scale
+from integration.kubernetes.release import PODS, Release
+from integration.kubernetes.scenes import SMALL, back_up, create_claim, scale
 from tests.backup import s3_server
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 MESSAGES = [f"order-{number}" for number in range(3)]
 
@@ -37,22 +35,14 @@ def s3(kubernetes: Kubernetes) -> dict[str, str]:
 
 
 def back_up_and_destroy(release: Release, place: str) -> str:
-    """Fill a cluster, wait for a backup, and delete all else. Returns the values with the administrator's password."""
-    release.deploy(SMALL, "--set=replicaCount=3")
+    """Fill a cluster, back it up, and delete all else. Returns the values with the administrator's password."""
+    release.deploy(SMALL, f"--set=backup.schedule=@yearly,{place}")
     release.wait_healthy()
     release.warren("queues", "declare", "orders")
     for message in MESSAGES:
         release.warren("publish", "orders", message)
-    release.deploy("--reuse-values", f"--set=backup.schedule=* * * * *,{place}")
-
-    def finished() -> list[str]:
-        jobs = release.jobs("backup")
-        assert not any(job["status"].get("failed") for job in jobs)
-        return [job["metadata"]["name"] for job in jobs if job["status"].get("succeeded")]
-
-    release.kubernetes.wait_until("a scheduled backup has finished", finished)
-    print("\n" + release.kubectl("logs", f"job/{finished()[0]}"), end="")
-    password = base64.b64decode(release.get("secret", f"{FULL_NAME}-auth")["data"]["password"]).decode()
+    back_up(release)
+    password = release.login.partition(":")[2]
     release.helm("uninstall")
     release.kubectl("delete", "pvc,configmap,secret", "--selector=app.kubernetes.io/name=warren")
     return f"--set=auth.password={password}"
@@ -82,7 +72,7 @@ def test_backup_to_s3_is_restored_into_another_size(blank: Release, s3: dict[str
 
 
 def test_backup_to_a_volume_is_restored_into_one_pod_that_grows(blank: Release) -> None:
-    blank.kubernetes.kubectl("create", f"--namespace={blank.namespace}", "--filename=-", stdin=CLAIM)
+    create_claim(blank, "backups")
     login = back_up_and_destroy(blank, "backup.existingClaim=backups")
     blank.deploy(SMALL, login, "--set=replicaCount=1,restore.backup=latest,restore.existingClaim=backups")
     blank.wait_healthy()

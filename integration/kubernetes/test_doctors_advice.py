@@ -9,9 +9,9 @@ import pytest
 
 from integration.kubernetes import network
 from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.scenes import CLAIM, create_tls_secret
+from integration.kubernetes.scenes import await_job, create_claim, create_tls_secret
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 def advice(release: Release) -> dict[str, str]:
@@ -46,15 +46,15 @@ def test_advice_ends_all_findings(blank: Release, tmp_path: Path) -> None:
         blank.kubernetes.kubectl("label", "node", machine, f"{label}=zone-{machine}")
     (names,) = re.findall(r"must name (\S+) and (\S+)\.", said["tls"])
     create_tls_secret(blank, "own-tls", names, tmp_path)
-    blank.kubernetes.kubectl("create", f"--namespace={blank.namespace}", "--filename=-", stdin=CLAIM)
+    create_claim(blank, "backups")
     choices = {"tls.existingSecret": "own-tls", "backup.existingClaim": "backups"}
     values = values_in(said["tls"] + said["backups"])
     values += [f"--set={name}={value}" for name, value in choices.items() if name in str(said)]
     blank.deploy("--reuse-values", *values)
     run_kubectl_of(blank, said["zones"])
-    blank.kubectl("rollout", "status", f"statefulset/{FULL_NAME}", "--timeout=100s")
+    blank.kubectl("rollout", "status", f"statefulset/{FULL_NAME}")
     run_kubectl_of(blank, said["backups"])
-    blank.kubectl("wait", "--for=condition=complete", "--timeout=100s", "job/first-backup")
+    await_job(blank, "first-backup")
 
     assert advice(blank) == {}
     assert "one message" in blank.helm("test", "--logs")

@@ -19,15 +19,14 @@ import pytest
 from integration.helpers.nginx import NGINX, TO_TLS_PORTS, WITH_PREFIX, needs_nginx, write_configuration
 from integration.kubernetes import network
 from integration.kubernetes.cluster import Kubernetes
-from integration.kubernetes.production import kubernetes, prepare
 from integration.kubernetes.release import FULL_NAME, PODS, WITH_MQTT, Release
+from integration.kubernetes.scenes import new_release, prepare_for_production
 from integration.page.browser import needs_browser, run_scenario_at
 from node.net.tls.ca import CertificateAuthority
 from tests.cli.hardened_commands import Step, steps
 from tests.helm.tool import CHART
 
-__all__ = ["kubernetes"]
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200), needs_nginx]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800), needs_nginx]
 
 HUB = network.IPV4.hub
 URL = f"https://{HUB}/warren/"
@@ -79,17 +78,18 @@ class Site(NamedTuple):
 
 @pytest.fixture(scope="module")
 def site(kubernetes: Kubernetes) -> Iterator[Site]:
-    made = Site(Release(kubernetes, "hardened"), kubernetes.sandbox.directory / "hardened")
-    made.folder.mkdir()
-    install_chart(made)
-    start_proxy(made)
-    yield made
+    with new_release(kubernetes) as release:
+        made = Site(release, kubernetes.sandbox.directory / "hardened")
+        made.folder.mkdir()
+        install_chart(made)
+        start_proxy(made)
+        yield made
     assert not (made.folder / "strays.log").read_text(), "these requests went to the root of the proxy"
 
 
 def install_chart(site: Site) -> None:
     release = site.release
-    prepare(release, site.folder)
+    prepare_for_production(release, site.folder)
     release.kubectl("create", "configmap", "provider", f"--from-file=ca.pem={site.outer_ca.file}")
     release.kubectl(
         "create", "secret", "generic", "provider", f"--from-literal=client-secret={CLIENT_SECRET}"

@@ -1,16 +1,21 @@
 """The chart with its default values, on a Kubernetes that has only IPv6."""
 
+from collections.abc import Iterator
+
 import pytest
 
 from integration.kubernetes import network
+from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.release import PODS, Release
+from integration.kubernetes.scenes import running_or_exit
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture(scope="module")
-def addresses() -> network.Addresses:
-    return network.IPV6
+def kubernetes() -> Iterator[Kubernetes]:
+    with running_or_exit(network.IPV6) as running:
+        yield running
 
 
 def test_chart_works_on_ipv6_alone(release: Release) -> None:

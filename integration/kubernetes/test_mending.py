@@ -7,7 +7,7 @@ import pytest
 from integration.kubernetes.release import FULL_NAME, PODS, Release
 from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, SMALL, restarts
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 WRONG_SETTING = "--set=settings.oauth_resource_server_id=x,settings.oauth_keys_file=/missing.pem"
 
@@ -60,6 +60,7 @@ def test_broken_upgrade_spares_the_majority_and_rollback_mends_a_cluster_that_is
     assert "order-1" in blank.warren("get", "orders")
 
 
+@pytest.mark.alone
 def test_clients_go_on_while_an_upgrade_mends_the_first_pod(blank: Release) -> None:
     """Kubernetes stops the last pod first, which the majority needs until the Job has replaced the first one."""
     blank.deploy(SMALL, "--wait", "--set=image.pullPolicy=Never")

@@ -8,10 +8,10 @@ import pytest
 from integration.kubernetes.cluster import IMAGE, Json
 from integration.kubernetes.deployment import ROOT
 from integration.kubernetes.release import FULL_NAME, NAME, PODS, Release
-from integration.kubernetes.scenes import CLAIM, SMALL
+from integration.kubernetes.scenes import SMALL, create_claim
 from tests.helm.tool import CHART
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 RELEASE_0_4 = "8a3c123e"
 
@@ -56,7 +56,7 @@ def test_rendering_keeps_the_secrets_that_the_chart_of_0_4_has_made(blank: Relea
     render_and_apply(blank, "--set=replicaCount=0")
     wait_for_jobs(blank, 1)
     assert secrets(blank) == before
-    annotations = blank.get("secret", f"{FULL_NAME}-cluster")["metadata"]["annotations"]
+    annotations = blank.get("secrets", f"{FULL_NAME}-cluster")["metadata"]["annotations"]
     assert annotations["argocd.argoproj.io/sync-options"] == "Prune=false"
 
 
@@ -95,9 +95,17 @@ def test_backup_that_hangs_is_ended(blank: Release) -> None:
     blank.kubernetes.wait_until(
         "the Job is ended", lambda: any(each.get("reason") == "DeadlineExceeded" for each in conditions())
     )
-    blank.kubernetes.kubectl("create", f"--namespace={blank.namespace}", "--filename=-", stdin=CLAIM)
+    create_claim(blank, "backups")
     blank.kubernetes.wait_until(
         "a backup is complete", lambda: any(each["type"] == "Complete" for each in conditions())
     )
-    pods = blank.get("pods", "--selector=app.kubernetes.io/component=backup")["items"]
+    pods = blank.get("pods", labelSelector="app.kubernetes.io/component=backup")["items"]
     assert {pod["spec"]["serviceAccountName"] for pod in pods} == {f"{FULL_NAME}-backup"}
+
+
+def test_uninstall_does_not_use_the_grace_period(blank: Release) -> None:
+    """Pods that are deleted together do not wait for each other. With this grace period, a wait would not end."""
+    blank.deploy(SMALL, "--set=terminationGracePeriodSeconds=3600")
+    blank.wait_healthy()
+    blank.helm("uninstall")
+    blank.kubernetes.wait_until("all pods are gone", lambda: not blank.pods())

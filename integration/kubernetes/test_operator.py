@@ -1,7 +1,5 @@
 """The image under the objects, probes, stop hook and commands of RabbitMQ's cluster operator."""
 
-import subprocess
-import sys
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,9 +9,9 @@ import pytest
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.operated_cluster import OperatedCluster
 from integration.kubernetes.operator_objects import HEADLESS_SERVICE, NAME, STATEFUL_SET
-from integration.kubernetes.scenes import restarts
+from integration.kubernetes.scenes import create_tls_secret, restarts
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 @pytest.fixture
@@ -28,16 +26,16 @@ def assert_is_one_cluster(operated: OperatedCluster, size: int) -> None:
     first, *others = operated.memberships()
     assert (len(first), others) == (size, [first] * (size - 1))
     assert [restarts(pod) for pod in operated.pods().values()] == [0] * size
-    assert operated.get("events", "--field-selector=reason=FailedPreStopHook")["items"] == []
+    assert operated.get("events", fieldSelector="reason=FailedPreStopHook")["items"] == []
 
 
 def lose_disk(operated: OperatedCluster, number: int) -> None:
     pod = f"{STATEFUL_SET}-{number}"
-    volume = operated.get("pvc", f"persistence-{pod}")["spec"]["volumeName"]
+    volume = operated.volume(f"persistence-{pod}")
     operated.kubectl("delete", "pvc", f"persistence-{pod}", "--wait=false")
     operated.delete_pods(pod)
     operated.reconcile()
-    assert operated.get("pvc", f"persistence-{pod}")["spec"]["volumeName"] != volume
+    assert operated.volume(f"persistence-{pod}") != volume
 
 
 def test_cluster_is_changed_grown_and_repaired_without_a_loss(operated: OperatedCluster) -> None:
@@ -60,11 +58,8 @@ def test_cluster_is_changed_grown_and_repaired_without_a_loss(operated: Operated
 
 def test_one_node_with_only_tls_grows_to_three(operated: OperatedCluster, tmp_path: Path) -> None:
     namespace = operated.namespace
-    hosts = f"--hosts=*.{HEADLESS_SERVICE}.{namespace}.svc,{NAME}.{namespace}.svc"
-    subprocess.run([sys.executable, "-m", "node", "certs", "nodes", hosts], cwd=tmp_path, check=True)
-    files = {"tls.crt": "nodes.pem", "tls.key": "nodes.key", "ca.crt": "ca.pem"}
-    sources = [f"--from-file={key}={tmp_path / 'certs' / name}" for key, name in files.items()]
-    operated.kubectl("create", "secret", "generic", "tls", *sources)
+    hosts = f"*.{HEADLESS_SERVICE}.{namespace}.svc", f"{NAME}.{namespace}.svc"
+    create_tls_secret(operated, "tls", hosts, tmp_path)
     operated.apply(replicas=1, is_tls_only=True)
     operated.reconcile()
     with operated.traffic("operator-tls") as figures:

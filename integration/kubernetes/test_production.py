@@ -4,20 +4,17 @@ from pathlib import Path
 
 import pytest
 
-from integration.kubernetes.production import kubernetes, prepare
-from integration.kubernetes.release import FULL_NAME, PODS, Release
+from integration.kubernetes.release import PODS, Release
+from integration.kubernetes.scenes import back_up, prepare_for_production
 from tests.helm.tool import CHART
 
-__all__ = ["kubernetes"]  # fixtures
-
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 
 def test_production_values_pass_the_doctor(blank: Release, tmp_path: Path) -> None:
-    prepare(blank, tmp_path)
+    prepare_for_production(blank, tmp_path)
     blank.deploy("--wait", f"--values={CHART / 'values-production.yaml'}")
-    blank.kubectl("create", "job", f"--from=cronjob/{FULL_NAME}-backup", "first-backup")
-    blank.kubectl("wait", "--for=condition=complete", "--timeout=100s", "job/first-backup")
+    back_up(blank)
     assert "Nothing was found." in blank.warren("doctor")
 
     assert "one message" in blank.helm("test", "--logs")

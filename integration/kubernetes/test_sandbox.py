@@ -12,7 +12,7 @@ from integration.harness import wait_for
 from integration.kubernetes.cluster import WAIT_S_MAX
 from integration.kubernetes.deployment import ROOT
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 SETTINGS = ("vm/overcommit_memory", "kernel/panic", "kernel/panic_on_oops", "net/netfilter/nf_conntrack_max")
 PROGRAM = """

@@ -1,18 +1,31 @@
 """The number of pods changes, by Helm, by kubectl, and because a machine is gone."""
 
 import json
-import subprocess
-import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from integration.kubernetes.cluster import Kubernetes
-from integration.kubernetes.network import MACHINES
+from integration.kubernetes.network import IPV4
 from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.scenes import SMALL, restarts, scale
+from integration.kubernetes.scenes import (
+    SMALL,
+    create_tls_secret,
+    give_zones,
+    restarts,
+    running_or_exit,
+    scale,
+)
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+
+
+@pytest.fixture(scope="module")
+def kubernetes() -> Iterator[Kubernetes]:
+    """It is not the shared one, because a test takes a machine away."""
+    with running_or_exit(IPV4) as running:
+        yield running
 
 
 def processes(release: Release, *names: str) -> list[tuple[str, int]]:
@@ -23,8 +36,7 @@ def processes(release: Release, *names: str) -> list[tuple[str, int]]:
 
 def test_three_to_five_and_back(kubernetes: Kubernetes, blank: Release) -> None:
     """The second growth is a rollback, and finds the volumes of the drained pods."""
-    for machine in MACHINES:
-        kubernetes.kubectl("label", "node", machine, f"topology.kubernetes.io/zone=zone-{machine}")
+    give_zones(kubernetes)
     blank.deploy(SMALL)
     blank.wait_healthy()
     before = processes(blank, *PODS)
@@ -46,11 +58,7 @@ def test_three_to_five_and_back(kubernetes: Kubernetes, blank: Release) -> None:
 
 def test_one_to_three_with_tls_and_back(blank: Release, tmp_path: Path) -> None:
     """On the way back, each refusal names its reason and changes nothing."""
-    hosts = f"--hosts=*.{FULL_NAME}-nodes.{blank.namespace}.svc.cluster.local"
-    subprocess.run([sys.executable, "-m", "node", "certs", "nodes", hosts], cwd=tmp_path, check=True)
-    files = {"tls.crt": "nodes.pem", "tls.key": "nodes.key", "ca.crt": "ca.pem"}
-    sources = [f"--from-file={key}={tmp_path / 'certs' / name}" for key, name in files.items()]
-    blank.kubectl("create", "secret", "generic", "tls", *sources)
+    create_tls_secret(blank, "tls", [f"*.{FULL_NAME}-nodes.{blank.namespace}.svc.cluster.local"], tmp_path)
     blank.deploy(SMALL, "--set=replicaCount=1,tls.existingSecret=tls,tls.betweenNodes=true")
     blank.wait_healthy()
     before = processes(blank, PODS[0])
@@ -94,7 +102,7 @@ def test_machine_lost_for_good(kubernetes: Kubernetes, blank: Release) -> None:
     blank.wait_healthy()
     (victim,) = [name for name, pod in blank.pods().items() if pod["spec"]["nodeName"] == "m3"]
     others = [name for name in PODS if name != victim]
-    before, volume = processes(blank, *others), blank.get("pvc", f"data-{victim}")["spec"]["volumeName"]
+    before, volume = processes(blank, *others), blank.volume(f"data-{victim}")
     with blank.traffic("machine-lost", "heartbeat=5") as figures:
         kubernetes.sandbox.run("ip", "link", "set", "m3", "down")
         blank.kubectl("delete", "pvc", f"data-{victim}", "--wait=false")
@@ -106,5 +114,5 @@ def test_machine_lost_for_good(kubernetes: Kubernetes, blank: Release) -> None:
         blank.wait_healthy()
     print(json.dumps({name: member["host"] for name, member in blank.members().items()}))
     assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
-    assert blank.get("pvc", f"data-{victim}")["spec"]["volumeName"] != volume
+    assert blank.volume(f"data-{victim}") != volume
     assert processes(blank, *others) == before

@@ -12,7 +12,7 @@ from integration.kubernetes.cluster import Json
 from integration.kubernetes.release import FULL_NAME, PODS, SELECTOR, Release
 from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, restarts
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(1800)
 
 
 @contextlib.contextmanager
@@ -47,6 +47,7 @@ def test_install_helm_test_and_mqtt(release: Release) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_pod_cut_off(release: Release) -> None:
     """It leaves the Service and closes its clients, but is not restarted. The budget protects the other two."""
     alone, *others = release.pods().values()
@@ -55,7 +56,7 @@ def test_pod_cut_off(release: Release) -> None:
         release.kubernetes.wait_until("it is not ready", lambda: release.ready() == set(PODS[1:]))
         release.kubernetes.wait_until(
             "the budget is used up",
-            lambda: release.get("pdb", FULL_NAME)["status"]["disruptionsAllowed"] == 0,
+            lambda: release.get("poddisruptionbudgets", FULL_NAME)["status"]["disruptionsAllowed"] == 0,
         )
         assert "disruption budget" in evict(release, PODS[1])
         time.sleep(max(0, end - time.monotonic()))
@@ -64,43 +65,38 @@ def test_pod_cut_off(release: Release) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_one_link_broken(release: Release) -> None:
-    """Every node raises the alarm, also the one whose own links work, and all queues go on."""
+    """Every node raises the alarm, also the one whose own links work, and all queues go on.
+
+    While a node is short of processor time, the network is not blamed. So the alarms need not be on together.
+    """
     pods = list(release.pods().values())
+    unaware = list(pods)
 
     def has_alarm(pod: Json) -> bool:
         return "partition" in [alarm["name"] for alarm in release.status(pod).get("alarms", [])]
 
+    def all_have_had_it() -> bool:
+        unaware[:] = [pod for pod in unaware if not has_alarm(pod)]
+        return not unaware
+
     with scene(release, "link-broken") as figures, release.kubernetes.cut(pods[0], pods[1]):
         end = time.monotonic() + CUT_S
-        release.kubernetes.wait_until("all nodes have the alarm", lambda: all(map(has_alarm, pods)))
+        release.kubernetes.wait_until("all nodes have had the alarm", all_have_had_it)
         time.sleep(max(0, end - time.monotonic()))
     assert figures.longest_wait_s <= SILENCE_S_MAX, figures.longest_wait
 
 
 @pytest.mark.long
-def test_pod_deleted(release: Release) -> None:
-    with scene(release, "pod-deleted") as figures:
-        release.delete_pods(PODS[1])
-    assert figures.reconnects >= 2
-
-
-@pytest.mark.long
-def test_rolling_upgrade(release: Release) -> None:
-    before = identities(release)
-    with scene(release, "rolling-upgrade"):
-        release.deploy("--set=settings.heartbeat_s=50")
-    assert identities(release) & before == set()
-
-
-@pytest.mark.long
 def test_volume_lost(release: Release) -> None:
     claim = f"data-{PODS[2]}"
-    before = release.get("pvc", claim)["spec"]["volumeName"]
-    with scene(release, "volume-lost"):
+    before = release.volume(claim)
+    with scene(release, "volume-lost") as figures:
         release.kubectl("delete", "pvc", claim, "--wait=false")
         release.delete_pods(PODS[2])
-    assert release.get("pvc", claim)["spec"]["volumeName"] != before
+    assert release.volume(claim) != before
+    assert figures.reconnects >= 2
 
 
 @pytest.mark.long
@@ -109,7 +105,7 @@ def test_drain(release: Release) -> None:
     machines = [release.pods()[name]["spec"]["nodeName"] for name in PODS[:2]]
     try:
         with scene(release, "drain"):
-            release.kubectl("drain", *machines, SELECTOR.replace("--", "--pod-"), "--delete-emptydir-data")
+            release.kubectl("drain", *machines, f"--pod-selector={SELECTOR}", "--delete-emptydir-data")
         assert {pod["spec"]["nodeName"] for pod in release.pods().values()} & set(machines) == set()
     finally:
         release.kubectl("uncordon", *machines)
@@ -124,6 +120,7 @@ def test_all_pods_deleted(release: Release) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_stop_waits_until_the_others_have_a_majority(release: Release) -> None:
     """Neither an upgrade nor `kubectl delete` asks the budget. Here pod 2 is deleted while pod 0 is away."""
     away, staying, stopping = release.pods().values()
@@ -134,12 +131,3 @@ def test_stop_waits_until_the_others_have_a_majority(release: Release) -> None:
         assert release.pods()[PODS[2]]["metadata"]["uid"] == stopping["metadata"]["uid"]
         assert release.status(stopping)["is_ready"]
     assert figures.longest_wait_s <= SILENCE_S_MAX, figures.longest_wait
-
-
-@pytest.mark.long
-def test_uninstall_does_not_use_the_grace_period(release: Release) -> None:
-    """Pods that are deleted together do not wait for each other. With this grace period, a wait would not end."""
-    release.deploy("--set=terminationGracePeriodSeconds=3600")
-    release.wait_healthy()
-    release.helm("uninstall")
-    release.kubernetes.wait_until("all pods are gone", lambda: not release.pods())

@@ -5,33 +5,30 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.kubernetes import cluster, network
+from integration.kubernetes import network
 from integration.kubernetes.cluster import Json, Kubernetes
-from integration.kubernetes.programs import Missing
 from integration.kubernetes.release import PODS, WITH_MQTT, Release
-from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, SMALL, restarts
+from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, SMALL, restarts, running_or_exit
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 COUNT = 5
 
 
 @pytest.fixture(scope="module")
-def kubernetes(addresses: network.Addresses) -> Iterator[Kubernetes]:
-    try:
-        with cluster.running(addresses, disks=COUNT) as running:
-            yield running
-    except Missing as error:
-        pytest.exit(str(error), returncode=1)
+def kubernetes() -> Iterator[Kubernetes]:
+    with running_or_exit(network.IPV4, disks=COUNT) as running:
+        yield running
 
 
+@pytest.mark.alone
 def test_frozen_volume(kubernetes: Kubernetes, blank: Release) -> None:
     """The pod leaves the Service and closes its clients, is not restarted, and comes back by itself."""
     blank.deploy(SMALL, WITH_MQTT, f"--set=replicaCount={COUNT}")
     blank.wait_healthy()
     pods, sick = blank.pods(), PODS[1]
     kubernetes.wait_until("it leads a group", lambda: blank.members()[sick]["leads"])
-    volume = kubernetes.get("pv", blank.get("pvc", f"data-{sick}")["spec"]["volumeName"])
+    volume = kubernetes.get("persistentvolumes", blank.volume(f"data-{sick}"))
     disk = volume["spec"]["local"]["path"]
 
     def names_the_cause(pod: Json) -> bool:

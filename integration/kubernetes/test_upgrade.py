@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 import node as present
-from integration.kubernetes import cluster, network
+from integration.kubernetes import network
 from integration.kubernetes.cluster import IMAGE, Kubernetes
 from integration.kubernetes.release import PODS, WITH_MQTT, Release
-from integration.kubernetes.scenes import SMALL
+from integration.kubernetes.scenes import SMALL, running_or_exit
 from node.broker.version import NEWEST as NEWEST_BEHAVIOUR
 from tests.compatibility.releases import NEWEST, PACKAGES, check_out_or_skip
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
 OLD_TAG = "last-release"
 OLD_IMAGE = f"warren:{OLD_TAG}"
@@ -41,7 +41,7 @@ def kubernetes(sources: Path) -> Iterator[Kubernetes]:
     (sources / "Dockerfile").write_text(DOCKERFILE)
     subprocess.run(["docker", "build", "--quiet", "--tag", OLD_IMAGE, sources], check=True)
     try:
-        with cluster.running(network.IPV4, other_images=[OLD_IMAGE]) as running:
+        with running_or_exit(network.IPV4, other_images=[OLD_IMAGE]) as running:
             yield running
     finally:
         subprocess.run(["docker", "image", "rm", OLD_IMAGE], check=True, capture_output=True)

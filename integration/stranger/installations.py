@@ -97,7 +97,7 @@ def chart(kubernetes: Kubernetes) -> Installation:
     release.deploy()
     release.wait_healthy()
     sandbox.run("ip", "route", "add", IPV4.services, "via", IPV4.machine.format(1))
-    service = release.get("service", FULL_NAME)["spec"]
+    service = release.get("services", FULL_NAME)["spec"]
     places = [(service["clusterIP"], each["port"]) for each in service["ports"]]
     for name, pod in release.pods().items():
         inside = ("kubectl", "exec", f"--namespace={release.namespace}", name, "--")
