@@ -10,12 +10,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from bench import commands, growth, large, machine, micro, moves, page, perftest, processes, rabbitmq, report
+from bench import machine, micro, page, perftest, processes, rabbitmq, report
 from bench.clusters import ClusterError
 from bench.generator import LoadError
 from bench.mqtt import loads
 from bench.mqtt.brokers import RABBITMQ
-from bench.parts import PARTS, Part, Run, measure_growth, measure_workloads
+from bench.parts import PARTS, Part, Run, measure_workloads
 from bench.published import saved, tables
 from bench.tables import plain
 from bench.wide import compared, sizes
@@ -24,9 +24,8 @@ from bench.workloads import WORKLOADS
 
 AD_HOC = Part(0, Plan(), measure_workloads, report.workload_table)
 """What runs without `--part` and `--publish`."""
-NAMES = [workload.name for workload in WORKLOADS] + [*growth.GROWTH, *loads.NAMES, *large.CASES]
-NAMES += [*compared.CASES, *sizes.CASES, *moves.CASES, *commands.CASES, *processes.CASES]
-NOT_WITH_PUBLISH = ("only", "baseline", "quick", "rounds", "seconds", "growth", "micro")
+NAMES = [*(each.name for each in WORKLOADS), *loads.NAMES, *compared.CASES, *sizes.CASES, *processes.CASES]
+NOT_WITH_PUBLISH = ("only", "baseline", "quick", "rounds", "seconds", "micro")
 BEGAN_S = time.monotonic()
 
 
@@ -136,9 +135,6 @@ def _parser() -> argparse.ArgumentParser:
         metavar="CLUSTER",
         help="rabbitmq (4.2 from PATH, started here), or HOST:PORT,... of any AMQP 0-9-1 cluster with guest/guest",
     )
-    parser.add_argument(
-        "--growth", action="store_true", help="also backlogs, many queues, connections, disk (slow)"
-    )
     parser.add_argument("--micro", action="store_true", help="also the microbenchmark of each hop")
     parser.add_argument(
         "--publish",
@@ -207,11 +203,10 @@ def _run(options: argparse.Namespace, name: str | None, plan: Plan) -> bool:
     run = Run(plan, options.against, options.baseline, about, _log, options.perftest)
     stolen_before, ticks_before = machine.processor_ticks()
     results = part.measure(run)
-    grown = measure_growth(run, include_all=options.growth)
     stolen, ticks = machine.processor_ticks()
     about["stolen_percent"] = 100 * (stolen - stolen_before) / max(ticks - ticks_before, 1)
     hops = micro.run_all(_log) if options.micro else {}
-    document = {"part": name, **report.as_json(about, run.plan, results, grown, hops)}
+    document = {"part": name, **report.as_json(about, run.plan, results, hops)}
     suffix = f"-{saved.SUFFIX}" if options.publish else ""
     file = report.save(document, f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}-{name or 'run'}{suffix}")
     if results:

@@ -40,8 +40,8 @@ YOUNG_S = 7.0
 """For so long after it has settled, an idle cluster sends up to twice the frames that it sends later."""
 AT_REST_S = 20.0
 """After so long without work, a node runs its passes only now and then."""
+MIB = 1 << 20
 GUEST = f"Basic {base64.b64encode(b'guest:guest').decode()}"
-TICKS = os.sysconf("SC_CLK_TCK")
 SCRATCH = Path("/var/tmp")
 """Where data goes: kept over a reboot, so never a file system in memory, on which fsync costs nothing."""
 
@@ -246,19 +246,6 @@ class Warren:
         while self.status(node) is not None:
             time.sleep(0.01)
 
-    def restart(self, node: int) -> float:
-        """Start a dead node; how old its process was when it served, in seconds."""
-        old = self.pid(node)
-        process = subprocess.Popen([*self._command(), "--restart", f"n{node + 1}"], stdout=subprocess.DEVNULL)
-        deadline = time.monotonic() + READY_S_MAX
-        while not ((pid := self.pid(node)) != old and self.is_ready(node)):
-            if time.monotonic() > deadline:
-                raise ClusterError(f"node {node + 1} did not start again")
-            time.sleep(0.01)
-        age_s = process_age_s(pid)
-        process.wait()
-        return age_s
-
     def is_ready(self, node: int) -> bool:
         """Whether a node serves, and knows a leader of every shard."""
         status = self.status(node)
@@ -301,11 +288,6 @@ def children_of(pid: int) -> list[int]:
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
 
 
-def process_age_s(pid: int) -> float:
-    """How long ago a process began."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME) - int(_stat(pid)[19]) / TICKS
-
-
 def cpu_s(pid: int) -> float:
     """CPU time that a process has used. Its clock counts nanoseconds, where /proc has hundredths of a second."""
     clock = ctypes.c_int()
@@ -340,8 +322,3 @@ def _io_count(pid: int, name: str) -> int:
 def folder_bytes(folder: Path) -> int:
     """Disk space that a folder takes."""
     return sum(file.stat().st_blocks * 512 for file in folder.rglob("*") if file.is_file())
-
-
-def _stat(pid: int) -> list[str]:
-    """Fields of /proc/PID/stat from the third on: index 0 is `state`."""
-    return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()

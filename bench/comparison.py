@@ -12,18 +12,7 @@ from bench.generator import Figures, LoadError, Settings
 from bench.probes import peak_memory
 from bench.workload import Plan, Workload
 
-TOPOLOGY = (
-    "name",
-    "queues",
-    "exchange",
-    "bindings",
-    "kind",
-    "ttl",
-    "length",
-    "priorities",
-    "dead",
-    "own_keys",
-)
+TOPOLOGY = ("name", "queues", "exchange", "kind", "priorities", "dead", "own_keys")
 WITH_QUEUES = ("traffic", "get", "work", "request", "count", "poll", "commit")
 """The jobs of the load generator that expect their queues to be declared."""
 FILL_S_MAX = 300
@@ -162,9 +151,7 @@ def measure(workload: Workload, cluster: Cluster, plan: Plan) -> Figures:
     done = figures.get("consumed") or figures.get("done", 0.0)
     if used_s > 0 and done:
         figures["broker_cpu_ms_per_1000"] = used_s * 1e6 / done
-    if workload.job == "declare":
-        _delete_declared(cluster, int(figures["done"]), int(settings.get("clients", 1)))
-    if workload.settings.get("window") != 0 and figures.get("missing", 0) > 0:
+    if figures.get("missing", 0) > 0:
         figures["lost_or_late"] = figures["missing"]
     return figures
 
@@ -186,12 +173,6 @@ def _refill(cluster: Cluster, declared: Settings, settings: Settings) -> None:
         filling: Settings = {**declared, "consumers": 0, "size": size, "count": count, "seconds": FILL_S_MAX}
         if generator.run("traffic", cluster.hosts, filling)["confirmed"] != count:
             raise LoadError(f"{count:,} messages were not confirmed in {FILL_S_MAX} s")
-
-
-def _delete_declared(cluster: Cluster, declared: int, clients: int) -> None:
-    """Delete the queues that a round of `declare` left; its clients may have made unequal numbers."""
-    name = "bench-declare20" if clients > 1 else "bench-declare"
-    generator.run("teardown", cluster.hosts, {"name": name, "queues": 2 * declared + clients})
 
 
 @contextlib.contextmanager

@@ -12,8 +12,8 @@ from typing import Any
 
 import pika
 
-from bench import generator, growth, report
-from bench.clusters import GUEST, WARREN, YOUNG_S, Warren, cpu_s, private_bytes
+from bench import backlogs, generator, report
+from bench.clusters import GUEST, MIB, WARREN, YOUNG_S, Warren, cpu_s, private_bytes
 from bench.comparison import Results, Series, in_turns, progress_line
 from bench.generator import Figures, LoadError
 from bench.rabbitmq import RabbitMq
@@ -102,26 +102,26 @@ def _memory(cluster: Warren, count: int) -> Figures:
     """A consumer empties the destination meanwhile."""
     source, destination = f"bench-from{count}", f"bench-to{count}"
     for name in (source, destination):
-        growth.set_up(cluster, name)
-    growth.fill(cluster, source, count)
+        backlogs.set_up(cluster, name)
+    backlogs.fill(cluster, source, count)
     pids = cluster.pids()
     before = peak = sum(map(private_bytes, pids))
     _create(cluster, f"{source}-0", f"{destination}-0")
     with ThreadPoolExecutor(1) as thread:
-        draining = thread.submit(growth.drain, cluster, destination, count, seconds=3 * WAIT_S_MAX)
+        draining = thread.submit(backlogs.drain, cluster, destination, count, seconds=3 * WAIT_S_MAX)
         while not draining.done():
             peak = max(peak, sum(map(private_bytes, pids)))
             time.sleep(POLL_S)
     if (consumed := draining.result()["consumed"]) != count:
         raise LoadError(f"the shovel has carried {consumed:,.0f} of {count:,} messages")
     delete_shovel(cluster, f"{source}-0")
-    return {"backlog": count, "before_mib": before / growth.MIB, "peak_mib": peak / growth.MIB}
+    return {"backlog": count, "before_mib": before / MIB, "peak_mib": peak / MIB}
 
 
 def _idle(plain: Warren, linked: Warren, plan: Plan) -> Figures:
     """Two clusters with the same queues, at the same time. Each link has one local end, and one over TCP."""
     for cluster in (plain, linked):
-        growth.set_up(cluster, "bench-idle", queues=IDLE_LINKS + 1)
+        backlogs.set_up(cluster, "bench-idle", queues=IDLE_LINKS + 1)
     for each, host in zip(range(IDLE_LINKS), itertools.cycle(linked.hosts)):
         _create(linked, f"bench-idle-{each}", f"bench-idle-{IDLE_LINKS}", destination_uri=f"amqp://{host}")
     wait(
@@ -136,7 +136,7 @@ def _idle(plain: Warren, linked: Warren, plan: Plan) -> Figures:
     figures: Figures = {"links": IDLE_LINKS}
     for name, its in pids.items():
         figures[f"{name}_percent"] = 100 * (sum(map(cpu_s, its)) - before[name]) / seconds
-        figures[f"{name}_mib"] = sum(map(private_bytes, its)) / growth.MIB
+        figures[f"{name}_mib"] = sum(map(private_bytes, its)) / MIB
     return figures
 
 

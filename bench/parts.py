@@ -7,26 +7,19 @@ from pathlib import Path
 from typing import Any
 
 from bench import (
-    amqp10_shovels,
     browsers,
-    commands,
     comparison,
     curve,
     fairness,
-    growth,
-    key_order,
-    large,
+    idle,
     links,
-    moves,
     node_down,
     perftest,
     processes,
     protocols,
     report,
     scaling,
-    scrub,
     standby,
-    startup,
     streams,
 )
 from bench.clusters import SCRATCH, WARREN, Cluster, ClusterError, Remote, Warren
@@ -34,13 +27,11 @@ from bench.comparison import Results
 from bench.counts import measure as counts
 from bench.counts import workloads as workload_counts
 from bench.counts.table import counts_table
-from bench.generator import LoadError
 from bench.mqtt import measure as mqtt
 from bench.mqtt.table import mqtt_table
 from bench.ports import PortBlock
 from bench.rabbitmq import RabbitMq
-from bench.report import Growth
-from bench.tables import Table, number
+from bench.tables import Table
 from bench.wide import compared, sizes
 from bench.workload import QUORUM, Plan, Workload
 from bench.workloads import FURTHER, HABITS, HEADLINE, WORKLOADS
@@ -109,14 +100,6 @@ def measure_links(run: Run) -> Results:
     with _clusters(run, links.PLUGINS) as (ours, rival):
         rates = links.measure_rates(ours, rival if isinstance(rival, RabbitMq) else None, run.plan, run.log)
     return rates | links.measure_costs(run.plan, run.log)
-
-
-def measure_amqp10_shovels(run: Run) -> Results:
-    if run.against != "rabbitmq":
-        raise ClusterError("the peer of these shovels is a RabbitMQ: add --against rabbitmq")
-    with amqp10_shovels.running_peer() as peer, _clusters(run, links.PLUGINS) as (ours, rival):
-        assert isinstance(rival, RabbitMq)
-        return amqp10_shovels.measure(ours, rival, peer, run.plan, run.log)
 
 
 def measure_streams(run: Run) -> Results:
@@ -211,21 +194,6 @@ def measure_wide(run: Run) -> Results:
     return compared.measure(run.plan, run.baseline, run.log, has_rivals=run.against is not None)
 
 
-def measure_growth(run: Run, *, include_all: bool) -> Growth:
-    rows: Growth = {}
-    for name, measure in growth.GROWTH.items():
-        if name not in run.plan.only and not (include_all and run.plan.includes(name)):
-            continue
-        try:
-            rows[name] = measure(run.plan)
-        except (ClusterError, LoadError, OSError) as error:
-            run.log(f"{name:<12} failed: {error}")
-            continue
-        for row in rows[name]:
-            run.log(f"{name:<12} {row.title}: {number(row.figure)}")
-    return rows
-
-
 PARTS = {
     "headline": Part(
         6.0,
@@ -251,20 +219,14 @@ PARTS = {
     "protocols": Part(2.5, Plan(5, 1.5, 0.4), measure_protocols, protocols.table),
     "browsers": Part(2.5, Plan(3, 0.0, 0.0), lambda run: browsers.measure(run.plan), browsers.table),
     "links": Part(4.0, Plan(5, 1.5, 0.3), measure_links, links.table),
-    "amqp10-shovels": Part(4.0, Plan(3, 2.0, 0.3), measure_amqp10_shovels, amqp10_shovels.table),
     "streams": Part(4.0, Plan(5, 1.5, 0.4), measure_streams, streams.table),
     "stream-protocol": Part(5.0, Plan(5, 5.0, 0.4), measure_stream_protocol, streams.table),
-    "order": Part(1.2, Plan(5, 1.5, 0.0), lambda run: key_order.measure(run.plan, run.log), key_order.table),
     "fairness": Part(1.5, Plan(5, 2.0, 0.5), lambda run: fairness.measure(run.plan, run.log), fairness.table),
-    "scrub": Part(3.0, Plan(3, 2.0, 0.3), lambda run: scrub.measure(run.plan, run.log), scrub.table),
     "nodes": Part(
         5.0, Plan(5, 5.0, 1.0), lambda run: scaling.measure_nodes(run.plan), scaling.capacity_table
     ),
     "node-down": Part(
         2.2, Plan(5, 3.0, 0.5), lambda run: node_down.measure(run.plan, run.log), node_down.table
-    ),
-    "per-node": Part(
-        2.5, Plan(3, 3.0, 0.0), lambda run: scaling.measure_per_node(run.plan), scaling.per_node_table
     ),
     "counts": Part(
         1.0,
@@ -272,10 +234,7 @@ PARTS = {
         lambda run: {"counts": counts.measure(run.plan, run.baseline)},
         lambda results: counts_table(results["counts"]),
     ),
-    "startup": Part(
-        2.0, Plan(5, 0.0, 0.0), lambda run: startup.measure(run.plan, run.baseline, run.log), startup.table
-    ),
-    "cost": Part(2.5, Plan(3, 2.0, 0.3), lambda run: scaling.measure_cost(run.plan), scaling.cost_table),
+    "idle": Part(1.2, Plan(3, 10.0, 0.0), lambda run: idle.measure(run.plan, run.baseline), idle.table),
     "processes": Part(
         7.0,
         Plan(3, 3.0, 1.0),
@@ -291,10 +250,5 @@ PARTS = {
     ),
     "wide": Part(20.0, Plan(3, 2.0, 0.0), measure_wide, compared.table),
     "sizes": Part(30.0, Plan(1, 0.0, 0.0), lambda run: sizes.measure(run.plan, run.log), sizes.table),
-    "moves": Part(25.0, Plan(1, 0.0, 0.0), lambda run: moves.measure(run.plan, run.log), sizes.table),
-    "commands": Part(20.0, Plan(1, 0.0, 0.0), lambda run: commands.measure(run.plan, run.log), sizes.table),
-    "large": Part(
-        17.0, Plan(1, 3.0, 0.0), lambda run: large.measure(run.plan, run.baseline, run.log), large.table
-    ),
 }
 """The most important first, because `--minutes` leaves out the last."""

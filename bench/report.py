@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 
 from bench.clusters import WARREN
 from bench.comparison import Results, Series, ratios
-from bench.growth import Row
 from bench.machine import ROOT
 from bench.tables import Table, number, with_spread
 from bench.workload import Plan, Workload
@@ -32,13 +31,11 @@ FIGURES = {
     "idle_percent": "of it on the other nodes, %",
     "disk_written": "bytes written to a disk, for each byte of a body",
     "disk_read": "bytes read from a disk, for each byte of a body",
-    "peak_mib": "most memory, MiB",
-    "grown_mib": "of which new, MiB",
+    "private_mib": "private memory, MiB",
 }
 KEEPS_UP_SHARE = 0.9
 """If less than this share of the published messages is consumed, the latency shows a growing queue."""
 
-Growth = dict[str, list[Row]]
 Document = dict[str, Any]
 """One run, as `as_json` makes it."""
 
@@ -128,9 +125,7 @@ def is_behind(ours: Series, rival: Series, figure: str) -> bool:
     return ratio is not None and (ratio < 1 if figure == "rate" else ratio > 1)
 
 
-def as_json(
-    machine: dict[str, Any], plan: Plan, results: Results, growth: Growth, micro: dict[str, str]
-) -> Document:
+def as_json(machine: dict[str, Any], plan: Plan, results: Results, micro: dict[str, str]) -> Document:
     return {
         "machine": machine,
         "plan": {"rounds": plan.rounds, "seconds": plan.seconds, "warmup": plan.warmup, "quick": plan.quick},
@@ -138,7 +133,6 @@ def as_json(
             name: {broker: asdict(series) for broker, series in brokers.items()}
             for name, brokers in results.items()
         },
-        "growth": {name: [asdict(row) for row in rows] for name, rows in growth.items()},
         "micro": micro,
     }
 

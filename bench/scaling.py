@@ -1,4 +1,4 @@
-"""What more nodes cost and carry, with clients on all nodes.
+"""What more nodes carry, with clients on all nodes.
 
 One machine has too few cores for nine nodes, so capacity is measured with each process capped to a part of a core.
 """
@@ -6,14 +6,12 @@ One machine has too few cores for nine nodes, so capacity is measured with each 
 import contextlib
 import itertools
 import random
-import statistics
-import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
 from bench import generator
 from bench.cgroups import cpu_limit
-from bench.clusters import AT_REST_S, Warren, cpu_s, written_bytes
+from bench.clusters import Warren
 from bench.comparison import FILL_S_MAX, Results, Series, in_turns, ratios
 from bench.generator import Figures, Settings
 from bench.tables import Table, with_spread
@@ -22,10 +20,6 @@ from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
 
 QUEUES = 18
 SIZE = 1024
-RATE = 9000
-BYSTANDER_RATE = 2000
-IDLE_S = 5
-"""The period of an idle node's passes."""
 CORES = 0.15
 REPLICAS = 3
 WAL_FILLS = 1.25
@@ -49,35 +43,6 @@ Run = Callable[[Settings], Figures]
 Round = Callable[[Warren, Callable[[], Figures]], Figures]
 """Measures a cluster during one run of traffic."""
 Caps = Callable[[], contextlib.AbstractContextManager[None]]
-
-
-def measure_cost(plan: Plan) -> Results:
-    """Bytes written and CPU at a fixed rate, and the CPU of nodes that have nothing to do."""
-    with _running((3, 9), plan) as clusters:
-        results = _in_each_layout(clusters, _cost, {"rate": RATE, "warmup": 0}, plan, contextlib.nullcontext)
-        nine = clusters["9 nodes"]
-        results["bystander"] = {"9 nodes": _bystander(nine, plan)}
-        return results
-
-
-def measure_per_node(plan: Plan) -> Results:
-    """What a message costs each node at a fixed rate. Unlike the capacity, this needs no control groups."""
-    settings: Settings = {"count": 0, "rate": RATE, "warmup": 0, "seconds": plan.seconds}
-
-    def one_round(cluster: Warren, layout: str, seeds: Iterator[int]) -> Figures:
-        return _cost(cluster, partial(_complete, partial(_arrive, cluster, layout, seeds), settings))
-
-    with _running((3, 6, 9), plan) as clusters:
-        return {
-            layout: in_turns(
-                {
-                    name: partial(one_round, each, layout, itertools.count())
-                    for name, each in clusters.items()
-                },
-                plan.rounds,
-            )
-            for layout in ("own", "random")
-        }
 
 
 def measure_nodes(plan: Plan) -> Results:
@@ -198,72 +163,10 @@ def place_clients(hosts: Sequence[str], layout: str, seed: int) -> tuple[list[st
     }
 
 
-def _cost(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
-    pids = cluster.pids()
-    written, before_s = sum(map(written_bytes, pids)), {pid: cpu_s(pid) for pid in pids}
-    figures = traffic()
-    used_us = [(cpu_s(pid) - was_s) * 1e6 / figures["confirmed"] for pid, was_s in before_s.items()]
-    return {
-        "rate": figures["rate"],
-        "written": (sum(map(written_bytes, pids)) - written) / (figures["confirmed"] * SIZE),
-        "cpu_us": sum(used_us),
-        "mean_cpu_us": statistics.mean(used_us),
-        "busiest_cpu_us": max(used_us),
-    }
-
-
-def _bystander(cluster: Warren, plan: Plan) -> Series:
-    """One queue, with its clients on one node, concerns at most four of nine nodes; so the median node is none."""
-    one_queue: Settings = {"name": LOAD["name"], "rate": BYSTANDER_RATE, "warmup": plan.warmup}
-    time.sleep(0 if plan.quick else AT_REST_S)
-    runs = [{"idle": _median_cpu_percent(cluster, IDLE_S)} for _ in range(plan.rounds)]
-    with generator.background_traffic(cluster.hosts[:1], one_queue):
-        for run in runs:
-            run["beside_load"] = _median_cpu_percent(cluster, plan.seconds / 2)
-    return Series(runs)
-
-
-def _median_cpu_percent(cluster: Warren, seconds: float) -> float:
-    pids = cluster.pids()
-    began, before = time.monotonic(), [cpu_s(pid) for pid in pids]
-    time.sleep(seconds)
-    used_s = [cpu_s(pid) - was for pid, was in zip(pids, before, strict=True)]
-    return 100 * statistics.median(used_s) / (time.monotonic() - began)
-
-
 def _sustained(cluster: Warren, traffic: Callable[[], Figures]) -> Figures:
     """`cap_used` far under 100 % means that the load is uneven, or that something else than the cap bounds it."""
     figures, caps = traffic(), len(list(capped_together(cluster)))
     return {"rate": figures["rate"], "cap_used": figures["core_percent"] / (CORES * caps)}
-
-
-def cost_table(results: Results) -> Table:
-    table = _compared(
-        results,
-        written="bytes written for a published byte",
-        cpu_us="CPU of all nodes, µs a message",
-        rate="messages a second",
-    )
-    (nine,) = results["bystander"].values()
-    titles = {
-        "idle": "CPU of the median node in an idle cluster, % of a core",
-        "beside_load": f"the same while one queue carries {BYSTANDER_RATE:,} a second for clients on one node",
-    }
-    return table + [[title, "", with_spread(nine, figure), ""] for figure, title in titles.items()]
-
-
-def per_node_table(results: Results) -> Table:
-    titles = {
-        "mean_cpu_us": "CPU of the mean node, µs a message",
-        "busiest_cpu_us": "CPU of the busiest node, µs a message",
-        "cpu_us": "CPU of all nodes, µs a message",
-        "rate": "messages a second",
-    }
-    return [["", *results["own"]]] + [
-        [f"{LAYOUTS[layout]}: {title}", *(with_spread(series, figure) for series in clusters.values())]
-        for layout, clusters in results.items()
-        for figure, title in titles.items()
-    ]
 
 
 def capacity_table(results: Results) -> Table:

@@ -47,7 +47,7 @@ class Plan:
         seconds: measured in each round.
         warmup: seconds of load before that.
         quick: use fewer messages.
-        only: names of workloads and growth measurements; empty for all.
+        only: names of workloads; empty for all.
     """
 
     rounds: int = 5

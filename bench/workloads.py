@@ -7,70 +7,14 @@ from bench.generator import Settings
 from bench.workload import CLASSIC, QUORUM, Workload
 
 BOTH = (QUORUM, CLASSIC)
-HOUR_MS = 3_600_000
-"""A TTL that never expires in a run: the workload measures the bookkeeping alone."""
 
 HEADLINE = (
     *("thirty100", "thirty250", "thirty500", "trickle", "sixty"),
     *("thirty", "plain", "keys", "expiring", "ranked", "16k"),
 )
-FURTHER = (
-    "lockstep",
-    "rpc",
-    "celery",
-    "backlog1",
-    "one",
-    "small",
-    "four",
-    "1m",
-    "10m",
-    "hundred",
-    "fanout",
-    "backlog",
-    "idle",
-)
+FURTHER = ("lockstep", "rpc", "celery", "backlog1", "one", "small", "1m", "10m", "fanout20")
 """Those of the parts `headline` and `workloads`. The light loads come first, so that no compaction after a heavy one
-runs beside them. The last two are growth measurements."""
-
-
-def _pairs(count: int, size: int, queues: int) -> Settings:
-    return {"size": size, "producers": count, "consumers": count, "queues": queues}
-
-
-def _backlog(prefetch: int) -> Workload:
-    return Workload(
-        f"backlog{prefetch}",
-        f"draining a queue, prefetch {prefetch}, single acks",
-        {
-            "producers": 0,
-            "prefetch": prefetch,
-            "ack": 1,
-            "backlog": min(15_000 * prefetch, 50_000),
-            "warmup": 0,
-        },
-        queue_types=BOTH,
-        quick={"backlog": 10_000},
-    )
-
-
-def _get(clients: int) -> Workload:
-    return Workload(
-        f"get{clients}",
-        f"basic.get and ack, {clients} client{'s' if clients > 1 else ''}",
-        {"clients": clients, "backlog": 50_000},
-        job="get",
-        queue_types=BOTH,
-        quick={"backlog": 20_000},
-    )
-
-
-def _full(prefetch: int) -> Workload:
-    return Workload(
-        f"full{prefetch}",
-        f"a minute at full speed, prefetch {prefetch}",
-        {"prefetch": prefetch, "ack": max(1, prefetch // 10), "seconds": 60},
-        quick={"seconds": 6, "drain": 1},
-    )
+runs beside them."""
 
 
 OWN_KEYS: Settings = {"exchange": "topic", "own_keys": 1, "headers": 1}
@@ -133,37 +77,29 @@ WORKLOADS: tuple[Workload, ...] = (
         {"size": 10 << 20, "window": 5, "prefetch": 5, "ack": 1, "seconds": 5, "warmup": 1},
         quick={"seconds": 2},
     ),
-    Workload("acks", "single acks", {"ack": 1}),
-    Workload("four", "4 publishers, 4 consumers, 4 queues", _pairs(4, 1024, 4)),
-    Workload("shared", "4 publishers, 4 consumers, 1 queue", _pairs(4, 1024, 1)),
-    Workload("hundred", "100 publishers, consumers and queues, 256 B", _pairs(100, 256, 100)),
-    Workload(
-        "fanout",
-        "fanout to 100 queues, 256 B (deliveries)",
-        {"exchange": "fanout", "queues": 100, "consumers": 100, "size": 256},
-    ),
     Workload(
         "fanout20",
         "fanout to 100 queues, 256 B, 20 in flight (deliveries)",
         # With more, RabbitMQ's consumers are still busy when the next round begins.
         {"exchange": "fanout", "queues": 100, "consumers": 100, "size": 256, "window": 20},
     ),
-    Workload(
-        "topic",
-        "topic exchange with 10,000 bindings, 256 B",
-        {"exchange": "topic", "queues": 10, "consumers": 10, "bindings": 10_000, "size": 256},
-    ),
     Workload("remote", "both clients on followers", {"publish_at": 1, "consume_at": 2}),
-    Workload(
-        "transient",
-        "exclusive queue, no confirms, no acks",
-        {"kind": "transient", "window": 0, "ack": 0, "drain": 3},
-        queue_types=(CLASSIC,),
-    ),
     # Consumers that hold few messages, as most do.
-    *[_backlog(prefetch) for prefetch in (1, 10, 50)],
-    *[_get(clients) for clients in (1, 10)],
-    *[_full(prefetch) for prefetch in (1, 10, 50, 250, 500)],
+    Workload(
+        "backlog1",
+        "draining a queue, prefetch 1, single acks",
+        {"producers": 0, "prefetch": 1, "ack": 1, "backlog": 15_000, "warmup": 0},
+        queue_types=BOTH,
+        quick={"backlog": 10_000},
+    ),
+    Workload(
+        "get",
+        "basic.get and ack",
+        {"backlog": 50_000},
+        job="get",
+        queue_types=BOTH,
+        quick={"backlog": 20_000},
+    ),
     Workload(
         "jobs",
         "2,000 jobs of 1 to 500 ms for 10 workers, prefetch 1",
@@ -185,7 +121,7 @@ WORKLOADS: tuple[Workload, ...] = (
     Workload(
         "sixty",
         "60 publishers that wait for each confirm, 60 queues and consumers",
-        {**_pairs(60, 1024, 60), "window": 1, "ack": 1},
+        {"producers": 60, "consumers": 60, "queues": 60, "window": 1, "ack": 1},
     ),
     Workload(
         "trickle",
@@ -210,14 +146,5 @@ WORKLOADS: tuple[Workload, ...] = (
         queue_types=(CLASSIC,),
         quick={"count": 400},
     ),
-    Workload("declare", "queue.declare, 1 client", {}, job="declare"),
-    Workload("declare20", "queue.declare, 20 clients", {"clients": 20}, job="declare"),
-    Workload("connect", "connect, open a channel, close", {}, job="connect"),
-    # What a feature costs: compare with `one`.
-    Workload("ttl", "a queue with x-message-ttl", {"ttl": HOUR_MS}),
-    Workload("expiration", "messages with expiration", {"expiration": HOUR_MS}),
-    Workload("length", "a queue with x-max-length", {"length": 1_000_000}),
-    Workload("priority", "10 priorities", {"priorities": 9, "kind": CLASSIC}, queue_types=(CLASSIC,)),
     Workload("dead", "every message dead-lettered once", {"dead": 1}),
-    Workload("tx", "transactions of 500", {"tx": 1, "kind": CLASSIC}, queue_types=(CLASSIC,)),
 )

@@ -9,8 +9,7 @@ enum { PERSISTENT = 2 };
 
 static void open_producer(Producer *self, int host) {
     self->conn = dial(host);
-    if (settings.tx) select_transactions(self->conn);
-    else if (settings.window > 0) select_confirms(self->conn);
+    if (settings.window > 0) select_confirms(self->conn);
 }
 
 static void put_headers(Conn *into, const Content *content) {
@@ -23,15 +22,14 @@ static void put_headers(Conn *into, const Content *content) {
 
 static void put_properties(Conn *into, const Content *content) {
     char text[TEXT_BYTES];
-    bool is_persistent = strcmp(settings.kind, "transient") != 0;
     put16(into, (settings.headers ? CONTENT_TYPE | HEADERS | MESSAGE_ID | TIMESTAMP | TYPE : 0) |
-                    (is_persistent ? DELIVERY_MODE : 0) | (settings.priorities > 0 ? PRIORITY : 0) |
+                    DELIVERY_MODE | (settings.priorities > 0 ? PRIORITY : 0) |
                     (settings.expiration > 0 ? EXPIRATION : 0));
     if (settings.headers) {
         put_short(into, MEDIA_TYPE);
         put_headers(into, content);
     }
-    if (is_persistent) put8(into, PERSISTENT);
+    put8(into, PERSISTENT);
     if (settings.priorities > 0) put8(into, (unsigned)(content->sequence % (uint64_t)(settings.priorities + 1)));
     if (settings.expiration > 0) {
         snprintf(text, sizeof text, "%d", settings.expiration + (int)(mix(content->id) % (uint64_t)(settings.expiration_spread + 1)));
@@ -93,9 +91,6 @@ static void take_confirms(Producer *self, int64_t now) {
             int64_t tag = (int64_t)get64(frame.payload + 4);
             bool is_multiple = frame.payload[12] & 1;
             settle(self, is_multiple ? 1 : tag, tag, frame.method == BASIC_ACK, now);
-        } else if (frame.method == TX_COMMIT_OK) {
-            self->is_committing = false;
-            settle(self, 1, self->seq, true, now);
         } else if (frame.method >> 16 != 10 || frame.method == CONNECTION_CLOSE) unexpected(&frame, "producer");
     }
 }
@@ -105,7 +100,6 @@ static void open_consumer(Consumer *self, int host, int queue) {
     char name[NAME_BYTES_MAX];
     queue_name(name, queue);
     self->conn = dial(host);
-    if (strcmp(settings.kind, "transient") == 0) declare_queue(self->conn, name, true);
     start_consumer(self->conn, name, settings.prefetch, settings.ack == 0);
     for (queue += settings.consumers; queue < settings.queues; queue += settings.consumers, self->awaited++) {
         queue_name(name, queue);

@@ -222,7 +222,7 @@ static void await_close(Conn *conn) {
 
 /* -- producers -------------------------------------------------------------------------------------- */
 
-static bool is_anonymous(void) { return settings.scatter || settings.own_keys || settings.bindings > 0; }
+static bool is_anonymous(void) { return settings.scatter || settings.own_keys; }
 
 /* A serial number of 32 bits, widened by the count of what was sent. */
 static int64_t widen(const Producer *self, uint32_t serial) { return self->seq + (int32_t)(serial - (uint32_t)self->seq); }

@@ -1,10 +1,9 @@
-/* Synchronous jobs: the topology of a workload, and the jobs declare, connect, get, rpc and idle. */
+/* Synchronous jobs: the topology of a workload, and the jobs get and rpc. */
 #include "load.h"
 
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 enum { PIPELINED_MAX = 100 };
 
@@ -15,11 +14,7 @@ typedef struct {
     Histogram latency;
 } Client;
 
-static double measured_s;
-
 /* -- topology ------------------------------------------------------------------------------------- */
-
-static bool is_transient(void) { return strcmp(settings.kind, "transient") == 0; }
 
 void declare_exchange(Conn *conn) {
     char name[NAME_BYTES_MAX];
@@ -66,7 +61,7 @@ void set_up(void) {
     char name[NAME_BYTES_MAX];
     int hosts = 1;
     for (const char *at = settings.hosts; *at != 0; at++) hosts += *at == ',';
-    for (int host = 0; host < hosts && host < settings.queues && !is_transient(); host++) {
+    for (int host = 0; host < hosts && host < settings.queues; host++) {
         Conn *conn = dial(host);
         for (int i = host; i < settings.queues; i += hosts) {
             queue_name(name, i);
@@ -78,8 +73,7 @@ void set_up(void) {
     if (*settings.exchange != 0) {
         Conn *conn = dial(0);
         declare_exchange(conn);
-        int bindings = settings.bindings > 0 ? settings.bindings : settings.queues;
-        pipelined(conn, bindings, bind_one, QUEUE_BIND_OK, "queue.bind");
+        pipelined(conn, settings.queues, bind_one, QUEUE_BIND_OK, "queue.bind");
         hang_up(conn);
     }
 }
@@ -115,7 +109,6 @@ static void purge_one(Conn *conn, int number) {
 }
 
 void tear_down(void) {
-    if (is_transient()) return;
     Conn *conn = dial(0);
     if (*settings.exchange != 0) {
         char name[NAME_BYTES_MAX];
@@ -136,7 +129,6 @@ void tear_down(void) {
 void purge_by(Conn *conn) { pipelined(conn, settings.queues, purge_one, QUEUE_PURGE_OK, "queue.purge"); }
 
 void purge(void) {
-    if (is_transient()) return;
     Conn *conn = dial(0);
     purge_by(conn);
     hang_up(conn);
@@ -158,7 +150,7 @@ static void run_clients(void *(*body)(void *)) {
         done += clients[i].done;
         for (int b = 0; b < BUCKETS; b++) all.count[b] += clients[i].latency.count[b];
     }
-    measured_s = (double)(now_ns() - began) / 1e9;
+    double measured_s = (double)(now_ns() - began) / 1e9;
     report_number("seconds", measured_s);
     report_number("done", (double)done);
     report_number("rate", (double)done / measured_s);
@@ -167,37 +159,6 @@ static void run_clients(void *(*body)(void *)) {
 }
 
 static int64_t deadline(void) { return now_ns() + (int64_t)(settings.seconds * 1e9); }
-
-static void *declare_client(void *argument) {
-    Client *client = argument;
-    Conn *conn = dial(client->number);
-    char name[NAME_BYTES_MAX];
-    for (int64_t end = deadline(), began = now_ns(); began < end; began = now_ns()) {
-        queue_name(name, client->number + (int)client->done * settings.clients);
-        declare_queue(conn, name, false);
-        client->latency.count[bucket_of(now_ns() - began)]++;
-        client->done++;
-    }
-    /* Deleted in the time of nobody: see declare_job. */
-    hang_up(conn);
-    return NULL;
-}
-
-void declare_job(void) {
-    run_clients(declare_client);
-}
-
-static void *connect_client(void *argument) {
-    Client *client = argument;
-    for (int64_t end = deadline(), began = now_ns(); began < end; began = now_ns()) {
-        hang_up(dial(client->number));
-        client->latency.count[bucket_of(now_ns() - began)]++;
-        client->done++;
-    }
-    return NULL;
-}
-
-void connect_job(void) { run_clients(connect_client); }
 
 /* The ack goes before the next request, as an application sends it when it has done its work. */
 static void *get_client(void *argument) {
@@ -280,23 +241,4 @@ static void *rpc_client(void *argument) {
 void rpc_job(void) {
     make_noise();
     run_clients(rpc_client);
-}
-
-/* Opens connections with a consumer each, says so, and keeps them until stdin ends. */
-void idle_job(void) {
-    char name[NAME_BYTES_MAX];
-    int64_t began = now_ns();
-    Conn **conns = allocate((size_t)settings.connections * sizeof *conns);
-    for (int i = 0; i < settings.connections; i++) {
-        conns[i] = dial(settings.consume_at < 0 ? i : settings.consume_at);
-        queue_name(name, i % settings.queues);
-        start_consumer(conns[i], name, settings.prefetch, false);
-    }
-    report_number("seconds", (double)(now_ns() - began) / 1e9);
-    report_number("done", settings.connections);
-    report_end();
-    char byte;
-    while (read(0, &byte, 1) > 0) {
-    }
-    exit(0);
 }

@@ -5,7 +5,7 @@
  *   message.c  what a producer publishes: keys, properties and bodies
  *   traffic.c  producers and consumers on epoll: bursts, confirms and acks as ranges
  *   amqp091.c, amqp10.c, stomp.c, stream.c   the frames of that traffic in each protocol
- *   jobs.c     everything that is one answer at a time: declare, connect, get, rpc, idle
+ *   jobs.c     everything that is one answer at a time: get, rpc
  *   habits.c   the same for what frameworks repeat: request, count, poll, commit
  *   work.c     jobs of known length for workers that do one after the other
  *   clients.c  thousands of connections on one epoll, without blocking
@@ -54,25 +54,21 @@ typedef struct {
     const char *hosts, *user, *password, *vhost;
     const char *protocol; /* of traffic: amqp091, amqp10, stomp or stream */
     const char *name;     /* prefix of every queue and exchange */
-    const char *kind;     /* quorum, classic, stream: read from its start, or transient: exclusive, of the consumer's connection */
+    const char *kind;     /* quorum, classic, or stream: read from its start */
     const char *exchange; /* "": the default exchange; fanout; topic */
     const char *pids;     /* the processes of the broker, whose CPU time and memory are reported */
-    int producers, consumers, queues, bindings;
+    int producers, consumers, queues;
     int size, window, prefetch, ack;
     int publish_at, consume_at; /* first host of producers and consumers, -1: where the queue was declared */
     int clients, connections, threads;
-    int ttl, length;             /* arguments of the queues, 0: none */
     int priorities;              /* the highest of those that the messages have in turn, 0: none */
     int expiration;              /* of each message in ms, 0: none */
     int expiration_spread;       /* each message gets up to so many ms more */
     int scatter;                 /* 1: each producer sends to all queues in turn */
     int own_keys;                /* 1: through a topic exchange, with a new routing key for each message */
     int headers;                 /* 1: each message has an id, a time, a type and tracing headers */
-    int ordered;                 /* 1: the queues are ordered by the header `tenant` of those, which has 1,000 values */
-    int fair;                    /* 1: they are fair by that header */
-    int job_ms;                  /* of each job, whose workers then use `prefetch`; 0: jobs differ, and the prefetch is 1 */
+    int fair;                    /* 1: the queues are fair by the header `tenant` of those, which has 1,000 values */
     int dead;                    /* 1: publish to queues in which everything expires at once, and consume the dead letters */
-    int tx;                      /* 1: each window of messages is a transaction */
     int ahead;                   /* most messages of a producer that its consumer has not got yet, 0: any number */
     int until_eof;               /* 1: say "measuring" on stderr after the warm-up, and go on until stdin ends */
     int cued;                    /* 1: call `await_cue` and `tell_measured` around the warm-up and the measurement */
@@ -221,15 +217,12 @@ void tear_down(void);
 void purge(void);
 void traffic(void);
 void session(void);
-void declare_job(void);
-void connect_job(void);
 void get_job(void);
 void request_job(void);
 void count_job(void);
 void poll_job(void);
 void commit_job(void);
 void rpc_job(void);
-void idle_job(void);
 void work_job(void);
 void mqtt_job(void);
 void devices_job(void);

@@ -19,7 +19,6 @@ Settings settings = {
     .producers = 1,
     .consumers = 1,
     .queues = 1,
-    .bindings = 0,
     .size = 1024,
     .window = 500,
     .prefetch = 500,
@@ -57,7 +56,7 @@ static bool set_integer(const char *key, double value) {
         int *at;
     } integers[] = {
         {"producers", &settings.producers},   {"consumers", &settings.consumers},
-        {"queues", &settings.queues},         {"bindings", &settings.bindings},
+        {"queues", &settings.queues},         {"wildcard", &settings.wildcard},
         {"size", &settings.size},             {"window", &settings.window},
         {"prefetch", &settings.prefetch},     {"ack", &settings.ack},
         {"publish_at", &settings.publish_at}, {"consume_at", &settings.consume_at},
@@ -65,13 +64,10 @@ static bool set_integer(const char *key, double value) {
         {"threads", &settings.threads},       {"until_eof", &settings.until_eof},
         {"ahead", &settings.ahead},           {"qos", &settings.qos},
         {"keep_alive", &settings.keep_alive}, {"kept", &settings.kept},
-        {"ttl", &settings.ttl},               {"length", &settings.length},
         {"priorities", &settings.priorities}, {"expiration", &settings.expiration},
-        {"dead", &settings.dead},             {"tx", &settings.tx},
+        {"dead", &settings.dead},             {"fair", &settings.fair},
         {"scatter", &settings.scatter},       {"own_keys", &settings.own_keys},
         {"headers", &settings.headers},       {"expiration_spread", &settings.expiration_spread},
-        {"wildcard", &settings.wildcard},     {"ordered", &settings.ordered},
-        {"job_ms", &settings.job_ms},         {"fair", &settings.fair},
         {"cued", &settings.cued},             {"tls", &settings.tls},
     };
     for (size_t i = 0; i < sizeof integers / sizeof *integers; i++) {
@@ -165,16 +161,15 @@ int main(int argc, char **argv) {
         void (*run)(void);
     } jobs[] = {
         {"setup", set_up},        {"teardown", tear_down},  {"purge", purge},   {"traffic", traffic},
-        {"declare", declare_job}, {"connect", connect_job}, {"get", get_job},   {"rpc", rpc_job},
-        {"idle", idle_job},       {"work", work_job},      {"mqtt", mqtt_job}, {"session", session},
+        {"get", get_job},         {"rpc", rpc_job},         {"work", work_job},     {"mqtt", mqtt_job},
+        {"session", session},
         {"devices", devices_job}, {"retain", retain_job},   {"replay", replay_job}, {"browsers", browsers_job},
         {"request", request_job}, {"count", count_job},     {"poll", poll_job},     {"commit", commit_job},
     };
     if (argc < 2) fail("load JOB KEY=VALUE...");
     for (int i = 2; i < argc; i++) set(argv[i]);
     if (strlen(settings.name) > NAME_BYTES_MAX - 40) fail("name: too long");
-    if (settings.own_keys && (strcmp(settings.exchange, "topic") != 0 || settings.bindings > 0))
-        fail("own_keys: needs exchange=topic, without bindings");
+    if (settings.own_keys && strcmp(settings.exchange, "topic") != 0) fail("own_keys: needs exchange=topic");
     signal(SIGPIPE, SIG_IGN);
     struct rlimit files;
     getrlimit(RLIMIT_NOFILE, &files);

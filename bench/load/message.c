@@ -27,10 +27,7 @@ const uint8_t *noise(uint64_t number) { return pool + number * (uint64_t)setting
 
 static void routing_key(char *into, int producer, uint64_t sequence, uint64_t id) {
     int queue = (int)(((uint64_t)producer + (settings.scatter ? sequence : 0)) % (uint64_t)settings.queues);
-    if (settings.bindings > 0) {
-        uint64_t first = (uint64_t)producer * (uint64_t)settings.bindings / (uint64_t)settings.producers;
-        binding_key(into, (int)((first + sequence - 1) % (uint64_t)settings.bindings));
-    } else if (settings.own_keys) snprintf(into, NAME_BYTES_MAX, "%s-%d.%" PRIu64 ".created", settings.name, queue, id);
+    if (settings.own_keys) snprintf(into, NAME_BYTES_MAX, "%s-%d.%" PRIu64 ".created", settings.name, queue, id);
     else if (settings.dead) source_name(into, queue);
     else queue_name(into, queue);
 }

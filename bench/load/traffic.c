@@ -92,15 +92,6 @@ static void watch(int epoll, int operation, int fd, void *who, bool in, bool out
     if (epoll_ctl(epoll, operation, fd, &event) == -1) fail("epoll: %s", strerror(errno));
 }
 
-/* A window that is sent is a transaction that is complete. */
-static void commit_full_window(Producer *self) {
-    if (!settings.tx || self->is_committing || self->seq - self->done < settings.window) return;
-    size_t start = method_open(self->conn, 1, 90, 20);
-    frame_close(self->conn, start);
-    flush(self->conn);
-    self->is_committing = true;
-}
-
 static void produce(Producer *self, int epoll) {
     bool is_full = false;
     /* A few rounds at most, so that confirms are read too. */
@@ -111,10 +102,7 @@ static void produce(Producer *self, int epoll) {
             encode_burst(self, can, now);
         }
         ssize_t count = transmit(self->conn, self->burst.out + self->taken, self->burst.out_end - self->taken, MSG_DONTWAIT);
-        if (count > 0) {
-            self->taken += (size_t)count;
-            if (self->taken == self->burst.out_end) commit_full_window(self);
-        }
+        if (count > 0) self->taken += (size_t)count;
         else if (errno == EAGAIN || errno == EWOULDBLOCK) is_full = true;
         else fail("a producer lost its connection: %s", strerror(errno));
     }
@@ -393,7 +381,7 @@ static void report(Totals before, Totals after, Totals end, double seconds) {
 
 static const Protocol *chosen_protocol(void) {
     if (strcmp(settings.protocol, "amqp091") == 0) return &amqp091;
-    bool has_extras = settings.tx || settings.priorities || settings.expiration;
+    bool has_extras = settings.priorities || settings.expiration;
     bool has_more_queues = settings.consumers > 0 && settings.queues > settings.consumers;
     bool is_plain = !has_extras && !has_more_queues && settings.window > 0 && settings.prefetch > 0;
     if (strcmp(settings.protocol, "stream") == 0) {

@@ -17,7 +17,7 @@ typedef struct {
     int64_t *sent_ns;          /* by sequence modulo window */
     bool *is_open;
     int64_t began_ns;
-    bool wants_out, is_committing;
+    bool wants_out;
     volatile int64_t published, confirmed, nacked;
 } Producer;
 

@@ -349,10 +349,7 @@ static void declare(Conn *conn, const char *name, bool is_exclusive, const char 
     size_t table = conn->out_end;
     put32(conn, 0);
     if (!is_exclusive) put_text(conn, "x-queue-type", settings.kind);
-    if (settings.ordered) put_text(conn, "x-order-by", "header:tenant");
     if (settings.fair) put_text(conn, "x-fair-by", "header:tenant");
-    if (settings.ttl > 0) put_number(conn, "x-message-ttl", settings.ttl);
-    if (settings.length > 0) put_number(conn, "x-max-length", settings.length);
     /* A quorum queue has priorities without it, and refuses it. */
     if (settings.priorities > 0 && strcmp(settings.kind, "quorum") != 0) put_number(conn, "x-max-priority", settings.priorities);
     if (heir != NULL) {

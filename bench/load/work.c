@@ -26,7 +26,6 @@ static int64_t last_start_ns;
 
 /* Most jobs are short, a few are long: half take at most 3 ms, one in ten more than 215 ms, the mean is 56 ms. */
 static int64_t job_ns(uint64_t number) {
-    if (settings.job_ms > 0) return (int64_t)(settings.job_ms * MS);
     double share = (double)(mix(number) >> 11) / (double)(1ULL << 53);
     for (int i = 0; i < 3; i++) share *= share;
     return (int64_t)((JOB_MS_MIN + (JOB_MS_MAX - JOB_MS_MIN) * share) * MS);
@@ -95,7 +94,7 @@ void work_job(void) {
     for (int i = 0; i < settings.clients; i++) hands[i].conn = dial(i);
     int64_t began = now_ns(), deadline_ns = began + (int64_t)(settings.seconds * 1e9), done = 0;
     for (int i = 0; i < settings.clients; i++) {
-        start_consumer(hands[i].conn, queue, settings.job_ms > 0 ? settings.prefetch : 1, false);
+        start_consumer(hands[i].conn, queue, 1, false);
         hands[i].since_ns = now_ns();
         bool has_come_too = hands[i].conn->in_end > hands[i].conn->in_start;
         if (has_come_too) begin_job(&hands[i]);
@@ -116,10 +115,8 @@ void work_job(void) {
     /* Who got no more jobs was idle while others waited to be begun. */
     for (int i = 0; i < settings.clients; i++)
         if (hands[i].since_ns < last_start_ns) idle.count[bucket_of(last_start_ns - hands[i].since_ns)]++;
-    if (settings.job_ms == 0) {
-        measure_trips();
-        report_histogram("trip_latency", &trips);
-    }
+    measure_trips();
+    report_histogram("trip_latency", &trips);
     report_number("seconds", seconds);
     report_number("done", (double)done);
     report_number("rate", (double)done / seconds);

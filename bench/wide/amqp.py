@@ -16,8 +16,8 @@ _DELIVER = spec.Basic.Deliver.INDEX.to_bytes(4)
 
 
 class Client:
-    def __init__(self, host: str, *, has_tls: bool = False) -> None:
-        self.socket = dial(host, has_tls=has_tls)
+    def __init__(self, host: str) -> None:
+        self.socket = dial(host)
         self._unread = b""
         self.socket.sendall(frame.ProtocolHeader().marshal())
         self._expect(spec.Connection.Start.INDEX)

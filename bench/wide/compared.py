@@ -36,9 +36,6 @@ CASES = {
         Case("devices", 10_000, MOSQUITTO),
         Case("fanout", 200),
         Case("fanout", 2000, RABBITMQ),
-        Case("import", 3000),
-        Case("import", 30_000),
-        Case("logins", 1000),
     )
 }
 FIGURES = {
@@ -52,11 +49,6 @@ FIGURES = {
     "in_turn_s": f"{loads.IN_TURN} messages in turn, s",
     "at_once_s": f"{loads.AT_ONCE} publishers at once, s",
     "bystander_s": "longest wait of a bystander, s",
-    "import_s": "import, s",
-    "list_s": "GET /api/queues, s",
-    "start_cpu_s": "processor time of a start, s",
-    "login_ms": "processor time of a login, ms",
-    "tls_login_ms": "the same with TLS and P-256, ms",
 }
 
 
@@ -97,10 +89,6 @@ def table(results: Results) -> Table:
 
 def _on_warren(checkout: Path | None, case: Case, pause_s: float) -> Figures:
     with Servers(checkout) as servers:
-        if case.load == "import":
-            return loads.definitions(servers, case.size)
-        if case.load == "logins":
-            return loads.logins(servers, case.size)
         return _on_cluster(servers, case, pause_s)
 
 

@@ -1,8 +1,6 @@
 """The loads in which brokers are compared. Each needs a fresh broker, and leaves its queues and sessions behind."""
 
-import json
 import selectors
-import signal
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -11,8 +9,8 @@ from functools import partial
 
 from pika import spec
 
-from bench.clusters import cpu_s, private_bytes
-from bench.generator import Figures, LoadError
+from bench.clusters import private_bytes
+from bench.generator import Figures
 from bench.wide import amqp, mqtt
 from bench.wide.devices import Count
 from bench.wide.fleet import Fleet
@@ -23,7 +21,6 @@ from bench.wide.watchers import bystander
 CONNECT_WINDOW, RECONNECT_WINDOW = 200, 1000
 CONSUMER_CONNECTIONS = 21
 IN_TURN, AT_ONCE = 20, 50
-LOGINS_AT_ONCE = 16
 FANOUT = "amq.fanout"
 
 
@@ -107,22 +104,7 @@ def _consume(consumers: list[amqp.Client], goal: int) -> float:
         return wait_for("deliveries", count, goal, pause_s=0)
 
 
-def definitions(servers: Servers, count: int) -> Figures:
-    """Queues with a binding each are imported and listed. Then a node is restarted."""
-    figures = {"import_s": import_queues(servers, count, ["/"])}
-    servers.wait_until_at_rest()
-    began_s = time.monotonic()
-    listed = servers.request("queues")
-    figures["list_s"] = time.monotonic() - began_s
-    if (found := len(json.loads(listed))) != count:
-        raise LoadError(f"{found:,} of {count:,} queues are listed")
-    servers.end([0], signal.SIGTERM)
-    servers.launch([0])
-    return figures | {"start_cpu_s": cpu_s(servers.pid(0))}
-
-
-def import_queues(servers: Servers, count: int, vhosts: list[str], exchange: str = "amq.topic") -> float:
-    """Returns the seconds."""
+def import_queues(servers: Servers, count: int, vhosts: list[str], exchange: str = "amq.topic") -> None:
     places = [(f"wide-{number}", vhosts[number % len(vhosts)]) for number in range(count)]
     binding = {"source": exchange, "destination_type": "queue", "arguments": {}}
     permissions = {"user": "guest", "configure": ".*", "write": ".*", "read": ".*"}
@@ -138,24 +120,4 @@ def import_queues(servers: Servers, count: int, vhosts: list[str], exchange: str
             for name, vhost in places
         ],
     }
-    began_s = time.monotonic()
     servers.request("definitions", document)
-    return time.monotonic() - began_s
-
-
-def logins(servers: Servers, count: int) -> Figures:
-    """The processor time of a node for an AMQP client that logs in, opens a channel and closes."""
-
-    def log_in(has_tls: bool) -> None:
-        host = (servers.amqps_hosts if has_tls else servers.hosts)[0]
-        with closing(amqp.Client(host, has_tls=has_tls)) as client:
-            client.call(spec.Connection.Close(200, "", 0, 0), 0)
-
-    figures = {}
-    with ThreadPoolExecutor(LOGINS_AT_ONCE) as pool:
-        for figure, has_tls in (("login_ms", False), ("tls_login_ms", True)):
-            log_in(has_tls)
-            before_s = cpu_s(servers.pid(0))
-            list(pool.map(log_in, [has_tls] * count))
-            figures[figure] = 1000 * (cpu_s(servers.pid(0)) - before_s) / count
-    return figures

@@ -21,23 +21,14 @@ REST_CHECKS_MAX = 30
 
 
 class Servers(Warren):
-    """With AMQP and MQTT, each with and without TLS. Up to three nodes found the cluster, and others may join.
-
-    A node reads `settings` at its start.
-    """
+    """With AMQP, and with MQTT with and without TLS. A node reads `settings` at its start."""
 
     def __init__(
-        self,
-        checkout: Path | None = None,
-        *,
-        memory_bytes: int = 0,
-        nodes: int = NODES,
-        settings: dict[str, str] | None = None,
+        self, checkout: Path | None = None, *, memory_bytes: int = 0, settings: dict[str, str] | None = None
     ) -> None:
-        super().__init__(nodes, checkout=checkout)
+        super().__init__(checkout=checkout)
         self.settings = dict(settings or {})
-        self._amqp_hosts, self.hosts = self.hosts, self.hosts[:NODES]  # clients use the founders
-        self.amqps_hosts, self.mqtts_hosts = self.stomp_hosts, self.web_stomp_hosts  # their ports are free
+        self.mqtts_hosts = self.web_stomp_hosts  # these ports are free
         self._memory_bytes = memory_bytes
         self._cores = 0.0
         self.started: dict[int, subprocess.Popen[bytes]] = {}
@@ -58,7 +49,7 @@ class Servers(Warren):
             "tls_key_file": str(key),
             **({"memory_bytes_max": str(self._memory_bytes)} if self._memory_bytes else {}),
         }
-        self.launch(self.nodes[:NODES])
+        self.launch(self.nodes)
         self.wait_until_settled()
 
     def launch(self, nodes: Iterable[int]) -> float:
@@ -84,15 +75,14 @@ class Servers(Warren):
 
     def _settings_of(self, node: int) -> dict[str, str]:
         addresses = [f"127.0.0.1:{port}" for port in self.cluster_ports]
-        peers = ",".join(f"n{founder + 1}={addresses[founder]}" for founder in self.nodes[:NODES])
+        peers = ",".join(f"n{founder + 1}={addresses[founder]}" for founder in self.nodes)
         return self.settings | {
-            **({"peers": peers} if node < NODES else {"seeds": ",".join(addresses[:NODES])}),
+            "peers": peers,
             "name": f"n{node + 1}",
             "data": str(self.data / f"n{node + 1}"),
             "cluster": addresses[node],
             "http": self.http(node).removeprefix("http://"),
-            "amqp": self._amqp_hosts[node],
-            "amqps": self.amqps_hosts[node],
+            "amqp": self.hosts[node],
             "mqtt": self.mqtt_hosts[node],
             "mqtts": self.mqtts_hosts[node],
         }

@@ -15,10 +15,9 @@ from typing import NamedTuple
 import pika
 from pika import spec
 
-from bench.clusters import NODES, WARREN, YOUNG_S
+from bench.clusters import MIB, NODES, WARREN, YOUNG_S
 from bench.comparison import Results, Series, recording_errors
 from bench.generator import Figures, LoadError
-from bench.growth import MIB
 from bench.tables import Table, number
 from bench.wide import amqp, loads
 from bench.wide.devices import Count
@@ -204,12 +203,8 @@ def _leaderless(servers: Servers) -> int:
 
 
 class Case(NamedTuple):
-    """The first three nodes are running when `run` gets the size."""
-
     run: Callable[[Trial, int], None]
     size: int
-    nodes: int = NODES
-    settings: dict[str, str] | None = None
 
 
 CASES = {
@@ -221,24 +216,20 @@ CASES = {
 }
 
 
-def measure(
-    plan: Plan, log: Callable[[str], None], cases: dict[str, Case] = CASES, *, is_short: bool = False
-) -> Results:
+def measure(plan: Plan, log: Callable[[str], None], *, is_short: bool = False) -> Results:
     """In the short form, the limit of memory is only the nodes' setting, and no control group enforces it."""
     results: Results = {}
-    for name in filter(plan.includes, cases):
-        run, count, nodes, settings = cases[name]
+    for name in filter(plan.includes, CASES):
+        run, count = CASES[name]
         series = results.setdefault(name, {WARREN: Series()})[WARREN]
         for _ in range(plan.rounds):
             size = count // QUICK_DIVISOR if plan.quick else count
             log(f"{name}, {size:,}")
             series.runs.append({"size": size})
-            settings = {"memory_bytes_max": str(MEMORY_BYTES), **(settings or {})}
+            settings = {"memory_bytes_max": str(MEMORY_BYTES)}
             with (
                 recording_errors(series),
-                Servers(
-                    memory_bytes=0 if is_short else MEMORY_BYTES, nodes=nodes, settings=settings
-                ) as servers,
+                Servers(memory_bytes=0 if is_short else MEMORY_BYTES, settings=settings) as servers,
             ):
                 run(Trial(servers, series.runs[-1], log, is_short=is_short), size)
     return results

@@ -12,10 +12,10 @@ def address_of(host: str) -> tuple[str, int]:
     return name, int(port)
 
 
-def dial(host: str, *, has_tls: bool = False) -> socket.socket:
-    plain = socket.create_connection(address_of(host), STEP_S_MAX)
-    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return tls_context().wrap_socket(plain) if has_tls else plain
+def dial(host: str) -> socket.socket:
+    stream = socket.create_connection(address_of(host), STEP_S_MAX)
+    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return stream
 
 
 @functools.cache

@@ -9,8 +9,6 @@ from bench import generator
 from bench.generator import LoadError, arguments, build, figures, run
 from bench.histogram import bucket_of
 
-needs_compiler = pytest.mark.skipif(shutil.which("cc") is None, reason="no C compiler")
-
 
 def test_a_report_becomes_rates_and_percentiles() -> None:
     report = {
@@ -44,16 +42,14 @@ def test_a_missing_compiler_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_pat
         build()
 
 
-@needs_compiler
-def test_it_compiles_without_a_warning(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(generator, "BUILT", tmp_path)
-    monkeypatch.setattr(generator, "FLAGS", ("-O0", *generator.FLAGS[1:], "-Werror"))
-    program = build()
+@pytest.mark.long
+def test_it_compiles_once_and_without_a_warning(program: Path) -> None:
     assert build() == program
-    assert [file.name for file in tmp_path.iterdir()] == [program.name]
+    assert list(program.parent.iterdir()) == [program]
 
 
-@needs_compiler
+@pytest.mark.long
+@pytest.mark.usefixtures("program")
 def test_settings_become_arguments() -> None:
     assert arguments("traffic", ["a:1", "b:2"], {"size": 128, "rate": 0.5})[1:] == [
         "traffic",
@@ -63,7 +59,8 @@ def test_settings_become_arguments() -> None:
     ]
 
 
-@needs_compiler
+@pytest.mark.long
+@pytest.mark.usefixtures("program")
 @pytest.mark.parametrize(
     ("settings", "complaint"),
     [

@@ -1,6 +1,5 @@
 """The part on MQTT: its verdicts, and that the load generator notices a broker's faults."""
 
-import shutil
 import socket
 import threading
 from collections.abc import Callable
@@ -15,7 +14,6 @@ from bench.mqtt.brokers import MOSQUITTO, RABBITMQ
 from bench.mqtt.loads import FLEET
 from bench.mqtt.table import mqtt_table
 
-needs_compiler = pytest.mark.skipif(shutil.which("cc") is None, reason="no C compiler")
 CONNACK = b"\x20\x02\x00\x00"
 SUBACK = b"\x90\x03\x00\x01\x00"
 
@@ -65,12 +63,14 @@ def _through_a_broker(copies: Callable[[int], int]) -> Figures:
         return generator.run("mqtt", [f"127.0.0.1:{server.getsockname()[1]}"], settings)
 
 
-@needs_compiler
+@pytest.mark.long
+@pytest.mark.usefixtures("program")
 def test_a_faithful_broker_passes() -> None:
     assert _through_a_broker(lambda _: 1)["consumed"] > 0
 
 
-@needs_compiler
+@pytest.mark.long
+@pytest.mark.usefixtures("program")
 @pytest.mark.parametrize(("copies", "complaint"), [(0, "is lost"), (2, "got message 0 instead of 1")])
 def test_a_lost_or_repeated_message_fails_the_round(copies: int, complaint: str) -> None:
     with pytest.raises(LoadError, match=complaint):

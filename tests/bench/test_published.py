@@ -37,7 +37,7 @@ def results_for(part: str, plan: Plan, ours: tuple[float, ...] = (20,) * 5) -> R
 
 
 def document(part: str, plan: Plan, results: Results, **about: object) -> report.Document:
-    return json.loads(json.dumps({"part": part, **report.as_json(MACHINE | about, plan, results, {}, {})}))
+    return json.loads(json.dumps({"part": part, **report.as_json(MACHINE | about, plan, results, {})}))
 
 
 def whole_run(*ours: float) -> dict[str, report.Document]:

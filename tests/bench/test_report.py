@@ -8,7 +8,6 @@ from bench import report, svg, tables
 from bench.clusters import WARREN
 from bench.comparison import Series, in_turns, ratios, topology
 from bench.generator import Figures, LoadError
-from bench.growth import GROWTH
 from bench.published.tables import plans
 from bench.workload import CLASSIC, QUORUM, Workload
 from bench.workloads import FURTHER, HEADLINE, WORKLOADS
@@ -98,7 +97,7 @@ def test_each_group_of_bars_has_its_own_scale() -> None:
 
 
 def test_workload_names_are_unique_and_the_published_ones_exist() -> None:
-    names = [workload.name for workload in WORKLOADS] + list(GROWTH)
+    names = [workload.name for workload in WORKLOADS]
     assert len(set(names)) == len(names)
     assert {*plans()["workloads"].only, *HEADLINE, *FURTHER} <= set(names)
 
