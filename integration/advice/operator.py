@@ -15,16 +15,16 @@ from typing import Any
 from integration import fork_server
 from integration.advice.in_use import ClusterInUse
 from integration.harness import END_S_MAX, HOST, READY_S_MAX, Node, wait_for
-from tests.management.advice_texts import PLACEHOLDER, Advice, advice_in_source, commands_in, fits
+from tests.management.advice_texts import PLACEHOLDER, ROOT, advice_in, commands_in, fits
 
 
 class Operator:
-    """`followed`: the strings of the source whose commands it has taken from an output, and run."""
+    """`taken`: each command that it has taken from an output and run, after that output."""
 
     def __init__(self, cluster: ClusterInUse, home: Path) -> None:
         self.cluster, self.home = cluster, home
         self.variables = {"WARREN_URL": url_of(cluster.node), "XDG_CONFIG_HOME": str(home)}
-        self.followed: set[Advice] = set()
+        self.taken: list[tuple[str, str]] = []
 
     def run(self, command: str, *, succeeds: bool | None = True, **variables: str) -> str:
         """Run `warren` with these words, and return all that it prints. `succeeds` is None if either is right."""
@@ -104,9 +104,7 @@ class Operator:
         """The commands of an output that begin so. The caller runs them."""
         commands = list(dict.fromkeys(each for each in commands_in(printed) if fits(start, each)))
         assert commands, f"there is no `warren {start}` in:\n{printed}"
-        self.followed.update(
-            each for each in advice_in_source() if any(each.is_source_of(printed, line) for line in commands)
-        )
+        self.taken += [(printed, command) for command in commands]
         return commands
 
     def alarm(self, name: str, node: Node | None = None) -> str:
@@ -128,16 +126,23 @@ class Operator:
 
 
 def follows(*rows: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Declare the texts whose commands a test takes from an output. Afterwards, each flow must still work.
+    """Declare the texts whose commands a test takes from an output, but for those that only read.
 
-    The test has an argument `operator`. tests/management/test_advice_table.py reads these rows.
+    Afterwards, each flow must still work. The test has an argument `operator`.
+    tests/management/test_advice_table.py reads these rows.
     """
 
     def decorate(test: Callable[..., None]) -> Callable[..., None]:
         @functools.wraps(test)
         def checked(*, operator: Operator, **fixtures: Any) -> None:
             test(operator=operator, **fixtures)
-            followed = Counter(each.row for each in operator.followed)
+            files = {row.partition(":")[0] for row in rows}
+            followed = Counter(
+                advice.row
+                for file in files
+                for advice in set(advice_in(file, (ROOT / file).read_text()))
+                if any(advice.is_source_of(*each) for each in operator.taken)
+            )
             assert list(Counter(rows) - followed) == [], "the test has not followed these"
             operator.cluster.check_flows()
 

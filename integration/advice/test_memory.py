@@ -195,7 +195,6 @@ def test_readers_that_are_too_many_to_list(operator: Operator) -> None:
 
 
 @follows(
-    "node/management/memory_holders.py: mqtt sessions",
     "node/management/memory_holders.py: mqtt delete session CLIENT",
 )
 def test_mqtt_sessions(operator: Operator) -> None:
@@ -208,7 +207,6 @@ def test_mqtt_sessions(operator: Operator) -> None:
 
 
 @follows(
-    "node/management/memory_holders.py: mqtt retained",
     "node/management/memory_holders.py: mqtt delete retained TOPIC",
 )
 def test_retained_messages(operator: Operator) -> None:
@@ -220,7 +218,6 @@ def test_retained_messages(operator: Operator) -> None:
 
 
 @follows(
-    "node/management/memory_holders.py: connections",
     "node/management/memory_holders.py: connections close NAME",
 )
 def test_connections(operator: Operator) -> None:

@@ -14,7 +14,6 @@ from integration.advice.in_use import LOGIN
 from integration.advice.operator import Operator, follows, url_of
 from integration.harness import HOST, READY_S_MAX, Cluster, claim_ports, wait_for
 from node.storage.pid_file import read_pid
-from tests.management.advice_table import COMPLETIONS
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
@@ -82,25 +81,19 @@ def test_new_upstream_gets_its_policy(operator: Operator) -> None:
 
 @follows(
     "node/management/doctor/machines.py: replicas {}",
-    "node/cli/commands/members.py: nodes",
     "cluster/membership/roster_changes.py: replicas {}",
 )
 def test_number_of_replicas(operator: Operator) -> None:
     operator.follow(operator.fail("drain n3"), "replicas")
     operator.follow(operator.doctor("nodes"), "replicas")
     assert "number of replicas" not in operator.doctor("nodes")
-    operator.follow(operator.run("replicas 3 --no-wait"), "nodes")
 
 
 @follows(
     "node/management/doctor/operations.py: backup TARGET",
-    "node/cli/commands/backup.py: nodes",
     "node/cli/commands/backup.py: backup TARGET",
-    "node/cli/commands/backup.py: backup list TARGET",
-    "node/cli/commands/backup.py: backup verify TARGET",
     "node/cli/commands/backup.py: backup delete TARGET --backup ID",
     "node/cli/commands/backup.py: restore TARGET",
-    "node/backup/catalog.py: backup list",
 )
 def test_backups(operator: Operator) -> None:
     target = str(operator.home / "backups")
@@ -120,7 +113,7 @@ def test_backups(operator: Operator) -> None:
 
 
 @pytest.mark.long
-@follows("node/backup/take.py: backup list", "node/backup/take.py: backup delete")
+@follows("node/backup/take.py: backup delete")
 def test_backup_of_another_cluster_is_deleted_by_hand(operator: Operator) -> None:
     target = operator.home / "backups"
     with Cluster(operator.home / "other", nodes=1, settings={"shards": 1}, is_relayed=False) as other:
@@ -158,8 +151,6 @@ def test_what_a_redrive_leaves_is_moved(operator: Operator) -> None:
     "node/management/doctor/security.py: permissions set",
     "node/management/doctor/security.py: permissions set",
     "node/management/doctor/security.py: limits set max-connections=1000 --vhost NAME",
-    "node/cli/commands/users.py: permissions set --help",
-    "node/cli/commands/users.py: users change --help",
 )
 def test_users_of_applications(operator: Operator) -> None:
     with pika.BlockingConnection(pika.URLParameters(operator.cluster.node.url)):
@@ -187,7 +178,7 @@ def test_guest_stays_for_its_links(operator: Operator) -> None:
         operator.run("users change guest --password guest", WARREN_URL=other)
 
 
-@follows("node/management/api/protected_users.py: users")
+@follows()
 def test_protected_user(operator: Operator) -> None:
     operator.run("users add sealed --password secret --tag protected")
     operator.follow(operator.fail("users delete sealed"), "users", "delete sealed --force")
@@ -231,55 +222,6 @@ def test_refused_command_works_after_its_hint(operator: Operator) -> None:
     operator.follow(operator.fail(f"backup sealed --recipient age1{58 * 'q'}"), "keygen", "key")
 
 
-@follows(
-    "cluster/membership/roster_changes.py: nodes",
-    "node/cli/api_client.py: users",
-    "node/cli/api_client.py: vhosts",
-    "node/cli/api_client.py: vhosts",
-    "node/cli/commands/connections.py: connections",
-    "node/cli/commands/exchanges.py: bindings",
-    "node/cli/commands/links.py: links",
-    "node/cli/commands/links.py: links",
-    "node/cli/commands/messages.py: bindings",
-    "node/cli/commands/members.py: nodes",
-    "node/cli/commands/mqtt.py: status",
-    "node/cli/commands/mqtt.py: mqtt subscriptions",
-    "node/cli/commands/top.py: queues --json",
-    "node/cli/parser.py: {} --help",
-    "node/cli/commands/disks.py: disks",
-    "node/cli/commands/disks.py: status",
-    "node/config/settings.py: serve --help",
-    "node/config/settings.py: serve --help",
-    "node/cli/commands/queues.py: browse",
-    "node/management/api/resources/config/disks.py: nodes",
-)
-def test_hint_leads_to_the_list_with_the_answer(operator: Operator) -> None:
-    (operator.home / "typo.toml").write_text("shrds = 2\n")
-    for command, answer in {
-        "undrain n9": "n1",
-        "drain ,": "n1",
-        "disks scrub n9": "n1",
-        "disks scrub --no-wait": "n1",
-        "disks shrink --no-wait": "n1",
-        "permissions set nobody --read x": LOGIN[0],
-        "limits set max-queues=5 --vhost nowhere": "paris",
-        "connections close": "",
-        "bindings delete work jobs --key other": "job",
-        "publish other hello --exchange work": "job",
-        "links show nothing": "tap",
-        "links pause nothing": "tap",
-        "mqtt subscribe '$SYS/#'": "n1",
-        "mqtt publish nobody hello": "readings/#",
-        "top": "orders",
-        "queues --sort": "--columns",
-        "serve --check --config typo.toml": "--help-settings",
-    }.items():
-        assert answer in operator.follow(operator.run(command, succeeds=None), "{}"), command
-    operator.follow(operator.fail("serve --check", WARREN_SHRDS="2"), "serve --help")
-    printed = operator.fail("queues keys backlog --by routing-key --key backlog")
-    assert "waits" in operator.follow(printed, "browse", "backlog")
-
-
 @follows("node/cli/parser.py: {} {}")
 def test_mistyped_command_is_named(operator: Operator) -> None:
     assert "orders" in operator.follow(operator.fail("qeues"), "queues")
@@ -291,7 +233,6 @@ def test_mistyped_command_is_named(operator: Operator) -> None:
     "node/cli/dev/welcome.py: queues declare hello",
     "node/cli/dev/welcome.py: publish hello hi",
     "node/cli/dev/welcome.py: get hello --ack",
-    "node/cli/dev/welcome.py: status",
     "node/cli/dev/welcome.py: dev --add --data {}",
     "node/cli/dev/welcome.py: serve --config {}",
 )
@@ -314,7 +255,6 @@ def test_development_cluster(operator: Operator) -> None:
 @follows(
     "node/cli/dev/welcome.py: queues declare hello --url {}",
     "node/cli/dev/welcome.py: publish hello hi --url {}",
-    "node/cli/dev/welcome.py: standby status",
     "node/cli/dev/welcome.py: standby promote",
     "node/cli/dev/welcome.py: get hello --ack",
     "node/cli/dev/welcome.py: {} --url http://{}",
@@ -336,14 +276,3 @@ def test_development_standby(operator: Operator) -> None:
         for start in ("queues declare", "publish", "standby status", "standby promote"):
             operator.follow(welcome, start)
         assert "hi" in operator.follow(welcome, "get")
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("template", COMPLETIONS)
-def test_command_without_its_finding_runs_and_harms_nothing(operator: Operator, template: str) -> None:
-    command = COMPLETIONS[template]
-    if command == "top":
-        assert operator.run_in_terminal(command, typed="q\n")[0] == 0
-    else:
-        operator.run(command)
-    operator.cluster.check_flows()

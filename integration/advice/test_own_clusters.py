@@ -32,7 +32,6 @@ def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Pat
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 4}], indirect=True, ids=["four"])
 @follows(
     "node/cli/commands/members.py: drain {}",
@@ -40,8 +39,6 @@ def standby(request: pytest.FixtureRequest, cluster: ClusterInUse, tmp_path: Pat
     "cluster/recovery/plan.py: drain {}",
     "cluster/membership/outage.py: drain {}",
     "node/management/alarms/members.py: replicas {}",
-    "node/management/doctor/machines.py: status",
-    "node/management/administration.py: status",
 )
 def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
     cluster = operator.cluster
@@ -79,7 +76,6 @@ def test_nodes_leave_return_and_are_lost(operator: Operator) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
 @follows("cluster/membership/outage.py: recover --lost {}")
 def test_one_of_two_replicas_is_lost(operator: Operator) -> None:
@@ -144,7 +140,6 @@ def test_disk_alarm_frees_only_what_it_names(operator: Operator) -> None:
     "cluster", [{"settings": SMALL_DISK | {"disk_free_bytes_min": "60MiB"}}], indirect=True, ids=["small"]
 )
 @follows(
-    "node/management/alarms/clients.py: mqtt sessions",
     "node/management/alarms/clients.py: mqtt delete session CLIENT",
 )
 def test_session_that_would_be_evicted_next_is_deleted(operator: Operator) -> None:
@@ -163,10 +158,8 @@ def test_session_that_would_be_evicted_next_is_deleted(operator: Operator) -> No
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 4, "patch": IMPATIENT}], indirect=True, ids=["four"])
 @follows(
-    "node/management/alarms/members.py: nodes",
     "node/management/alarms/members.py: queues move QUEUE --cancel",
     "node/management/alarms/members.py: undrain {}",
     "node/cli/commands/members.py: drain {}",
@@ -260,9 +253,7 @@ def test_guest_is_replaced(operator: Operator) -> None:
 
 
 @follows(
-    "node/management/standbys.py: standby status",
     "node/management/standbys.py: standby forget {}",
-    "node/cli/standby_report.py: standby status",
     "node/cli/standby_report.py: standby forget {}",
 )
 def test_lost_standby_is_forgotten(operator: Operator, standby: ClusterInUse) -> None:
@@ -277,7 +268,6 @@ def test_lost_standby_is_forgotten(operator: Operator, standby: ClusterInUse) ->
 
 
 @follows(
-    "node/runtime/standby/api.py: standby status",
     "node/cli/commands/standby.py: standby promote",
     "node/management/standbys.py: standby unretire",
     "node/cli/standby_report.py: standby unretire",

@@ -181,7 +181,6 @@ def test_copy_of_a_standby_that_has_lost_its_setting_is_promoted(operator: Opera
     operator.await_end("retired")
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 3}], indirect=True, ids=["three"])
 @follows("node/management/alarms/availability.py: drain {}")
 def test_node_with_a_stalled_disk_is_taken_out(operator: Operator) -> None:
@@ -242,7 +241,6 @@ def even_out_by_hand(operator: Operator, obstacle: str) -> None:
     assert [cluster.counts(queue, cluster.node) for queue in ("bulk.1", "bulk.2")] == [(45, 0), (45, 0)]
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "cluster",
     [{"nodes": 2, "settings": SMALL_DISKS | {"move_queues": False}}],
@@ -254,7 +252,6 @@ def test_disks_are_evened_out_while_the_balancer_is_off(operator: Operator) -> N
     even_out_by_hand(operator, "move_queues is off on its leader")
 
 
-@pytest.mark.timeout(300)
 @pytest.mark.parametrize("cluster", [{"nodes": 2, "settings": SMALL_DISKS}], indirect=True, ids=["small"])
 @follows("node/control/queue_moves/explanation.py: queues move")
 def test_disks_are_evened_out_after_an_operator_has_filled_one(operator: Operator) -> None:

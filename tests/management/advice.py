@@ -1,6 +1,6 @@
 """Tests of an alarm's advice: the alarm comes, the test does what its text says, and the alarm ends.
 
-A command in that text also needs its row in tests/management/advice_table.py.
+A command in that text that changes something also needs its row in tests/management/advice_table.py.
 """
 
 import re

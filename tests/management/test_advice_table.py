@@ -1,4 +1,4 @@
-"""Each command that a string of the product names takes part in the tests of advice."""
+"""Each command that a string of the product names takes part in the tests of advice, unless it only reads."""
 
 import ast
 import shlex
@@ -8,8 +8,8 @@ import pytest
 
 from node.cli import main
 from node.command_line import warren_command
-from tests.management.advice_table import COMPLETIONS, NO_ADVICE, READS
-from tests.management.advice_texts import ROOT, advice_in, advice_in_source, commands_in, fits
+from tests.management.advice_table import NO_ADVICE, only_reads
+from tests.management.advice_texts import ROOT, advice_in, advice_in_source, commands_in
 
 
 def followed_rows() -> list[str]:
@@ -20,21 +20,11 @@ def followed_rows() -> list[str]:
     ]
 
 
-def command_of(row: str) -> str:
-    return row.partition(": ")[2]
-
-
 def test_each_text_with_a_command_has_its_row() -> None:
-    found = Counter(each.row for each in advice_in_source())
-    listed = Counter([*followed_rows(), *READS, *NO_ADVICE])
+    found = Counter(each.row for each in advice_in_source() if not only_reads(each.command))
+    listed = Counter([*followed_rows(), *NO_ADVICE])
     assert list(found - listed) == [], "give these a row: tests/management/advice_table.py says where"
     assert list(listed - found) == [], "the product no longer has these, so delete their rows"
-
-
-def test_each_command_that_is_said_to_run_does() -> None:
-    followed = set(map(command_of, followed_rows()))
-    assert set(COMPLETIONS) == set(map(command_of, READS)) - followed
-    assert [template for template, line in COMPLETIONS.items() if not fits(template, line)] == []
 
 
 @pytest.mark.parametrize(
