@@ -14,13 +14,14 @@ import pytest
 from docker.models.containers import Container
 
 from integration.containers.engine import ROOT, compose_command, new_name
-from integration.harness import claim_ports, wait_for
+from integration.harness import READY_S_MAX, claim_ports, wait_for
 from integration.helpers.failover_scenario import Client
 from integration.helpers.raw_stomp import stomp_over
 from integration.mqtt.across import pass_messages
 
 DIRECTORY = ROOT / "deploy/compose"
 PORTS = {"AMQP": 0, "HTTP": 1000, "MQTT": 2000, "WEB_MQTT": 3000, "STOMP": 4000, "WEB_STOMP": 4005}
+COMMAND_S_MAX = 600
 
 
 class Project:
@@ -47,10 +48,18 @@ class Project:
         self._environment = {**os.environ, **ports, "WARREN_IMAGE": image}
 
     def run(self, *arguments: str) -> None:
-        subprocess.run([*self._command, *arguments], env=self._environment, check=True, timeout=120)
+        subprocess.run([*self._command, *arguments], env=self._environment, check=True, timeout=COMMAND_S_MAX)
+
+    def up(self, count: int = 3) -> None:
+        """Start it, and wait until so many nodes are healthy."""
+        self.run("up", "-d")
+        is_up = wait_for(lambda: self.is_healthy(count), READY_S_MAX, every_s=0.5)
+        assert is_up, [node.logs() for node in self.nodes().values()]
 
     def scale(self, count: int) -> None:
-        subprocess.run([self.place / "scale", str(count)], env=self._environment, check=True, timeout=300)
+        subprocess.run(
+            [self.place / "scale", str(count)], env=self._environment, check=True, timeout=COMMAND_S_MAX
+        )
 
     def nodes(self) -> dict[str, Container]:
         """The containers that run, by the names of their nodes."""
@@ -100,16 +109,19 @@ def more_files() -> list[str]:
 
 
 @pytest.fixture
-def project(
+def new_project(
     engine: docker.DockerClient, image: str, tmp_path: Path, more_files: list[str]
 ) -> Iterator[Project]:
-    """Three containers that are healthy."""
+    """It is not started."""
     lock, base = claim_ports(3)
     with lock:
         project = Project(engine, image, tmp_path / "compose", base, *more_files)
-        try:
-            project.run("up", "-d")
-            assert wait_for(project.is_healthy, 60), [node.logs() for node in project.nodes().values()]
-            yield project
-        finally:
-            project.run("down", "-v", "-t", "20")
+        yield project
+        project.run("down", "-v", "-t", "0")
+
+
+@pytest.fixture
+def project(new_project: Project) -> Project:
+    """Three containers that are healthy."""
+    new_project.up()
+    return new_project

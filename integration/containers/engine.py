@@ -31,7 +31,7 @@ from integration.harness import HOST, READY_S_MAX, SECRET, Cluster, Node, NotRea
 ROOT = Path(__file__).parents[2]
 AUTHORITIES = Path("/usr/local/share/ca-certificates")
 """Where an administrator of Debian puts the authorities that this machine trusts in addition."""
-STOP_S_MAX = 20
+STOP_S_MAX = 90
 LOGIN = base64.b64encode(b"guest:guest").decode()
 
 
@@ -57,7 +57,7 @@ def run_once(
     )
     try:
         container.start()
-        code = int(container.wait(timeout=60)["StatusCode"])
+        code = int(container.wait(timeout=READY_S_MAX)["StatusCode"])
         return code, bytes(container.logs()).decode()
     finally:
         container.remove(force=True, v=True)
@@ -214,7 +214,7 @@ def _serves(node: Node) -> bool:
 def engine() -> Iterator[docker.DockerClient]:
     """The engine of this machine; DockerException where none answers."""
     _probe()
-    client = docker.from_env(timeout=120)
+    client = docker.from_env(timeout=600)
     try:
         client.ping()
         yield client

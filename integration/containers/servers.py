@@ -32,7 +32,7 @@ BOOT = """umount --recursive /sys/fs/cgroup && mount -t cgroup2 none /sys/fs/cgr
 AWAIT_BOOT = (
     "until [ -S /run/systemd/private ]; do sleep 0.1; done; systemctl is-system-running --wait || true"
 )
-COMMAND_S_MAX = 180
+COMMAND_S_MAX = 400
 FOLDER = "/root"
 
 

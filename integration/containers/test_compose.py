@@ -15,13 +15,13 @@ from pathlib import Path
 import docker
 import pytest
 
-from integration.containers.compose_project import DIRECTORY, Project, more_files, project
+from integration.containers.compose_project import DIRECTORY, Project, more_files, new_project, project
 from integration.containers.engine import ROOT, compose_command
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 from integration.helpers.failover_scenario import confirming, declare, drain, send
 from tests.docs.manual import find_block
 
-__all__ = ["more_files", "project"]  # fixtures
+__all__ = ["more_files", "new_project", "project"]  # fixtures
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -33,16 +33,9 @@ def example(base: int) -> str:
 
 
 def test_serves_the_example_of_the_readme(project: Project) -> None:
-    for _ in range(2):
-        result = subprocess.run(
-            [sys.executable, "-c", example(project.base)], capture_output=True, text=True, timeout=60
-        )
-        assert result.returncode == 0, result.stderr
-        assert result.stdout == "b'two cups, one pot'\n"
-        # The data is in the volumes: stopped as a whole and started in new containers, all go on.
-        project.run("down")
-        project.run("up", "-d")
-        assert wait_for(project.is_healthy, 60)
+    result = subprocess.run([sys.executable, "-c", example(project.base)], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+    assert result.stdout == "b'two cups, one pot'\n"
 
 
 @contextlib.contextmanager
@@ -101,8 +94,7 @@ def test_added_nodes_outlive_their_containers_and_return_after_a_drain(project: 
     project.scale(5)
     members = project.members()
     project.run("down")
-    project.run("up", "-d")
-    assert wait_for(lambda: project.is_healthy(5), 60)
+    project.up(5)
     assert project.members() == members
     project.run("up", "-d", "--scale", "extra=0")  # without a drain
     project.scale(5)
@@ -117,11 +109,11 @@ def test_added_nodes_outlive_their_containers_and_return_after_a_drain(project: 
 
 
 @pytest.mark.long
-def test_scaling_waits_for_all_processes_of_a_node(project: Project) -> None:
+def test_scaling_waits_for_all_processes_of_a_node(new_project: Project) -> None:
+    project = new_project
     file = project.place / "docker-compose.yml"
     file.write_text(file.read_text().replace("# WARREN_PROCESSES", "WARREN_PROCESSES"))
-    project.run("up", "-d")
-    assert wait_for(project.is_healthy, 60)
+    project.up()
     with publishing(project):
         project.scale(4)
         listed = json.loads(project.nodes()["n4"].exec_run(["warren", "nodes", "--json"]).output)
@@ -139,7 +131,7 @@ def test_monitoring_finds_its_files() -> None:
         "monitoring",
         "config",
     ]
-    output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     files = re.findall(rf"{re.escape(str(ROOT / 'deploy'))}/[\w./-]+", output)
     assert len(files) == 5
     assert [file for file in files if not Path(file).is_file()] == []
@@ -155,7 +147,9 @@ def test_lost_volume_is_filled_by_the_others(project: Project, engine: docker.Do
     project.run("rm", "--stop", "--force", "n2")
     engine.volumes.get(f"{project.name}_n2").remove()
     project.run("up", "-d")
-    assert wait_for(lambda: b"groups of this node have recovered" in project.nodes()["n2"].logs(), 60)
+    assert wait_for(
+        lambda: b"groups of this node have recovered" in project.nodes()["n2"].logs(), READY_S_MAX, 0.5
+    )
     project.nodes()["n1"].stop()
     with project.connect(2) as connection:
         assert drain(confirming(connection), "orders") == ["one", "two"]

@@ -9,7 +9,7 @@ import pytest
 
 from integration.containers.engine import new_name, run_once
 from integration.containers.swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 from integration.helpers.failover_scenario import confirming, drain, send
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
@@ -28,7 +28,7 @@ def test_project_serves_its_user_and_not_as_root(
     broker = engine.containers.run(name, name=name, detach=True, ports={"5672/tcp": ("127.0.0.1", None)})
     try:
         assert wait_for(
-            lambda: STARTED in log(broker) and (not has_script or "set up" in log(broker)), 60, 0.2
+            lambda: STARTED in log(broker) and (not has_script or "set up" in log(broker)), READY_S_MAX, 0.2
         ), log(broker)
         with connect(broker, "app:secret", "shop") as connection:
             channel = confirming(connection)

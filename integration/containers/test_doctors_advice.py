@@ -12,16 +12,15 @@ from typing import Any
 import pika
 import pytest
 
-from integration.containers.compose_project import PORTS, Project, more_files, project
+from integration.containers.compose_project import PORTS, Project, more_files, new_project, project
 from integration.harness import READY_S_MAX, wait_for
 
 pytestmark = [
     pytest.mark.long,
-    pytest.mark.timeout(600),
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]
 
-__all__ = ["more_files", "project"]
+__all__ = ["more_files", "new_project", "project"]
 
 FOUNDERS = ("n1", "n2", "n3")
 PASSWORD = "the-right-password"
@@ -92,7 +91,7 @@ def test_advice_ends_all_findings_but_those_of_one_machine(project: Project, tmp
     (override := tmp_path / "advice.yml").write_text(json.dumps({"services": services}))
     for name in FOUNDERS:
         project.run(f"--file={override}", "up", "-d", name)
-        assert wait_for(project.is_healthy, READY_S_MAX)
+        assert wait_for(project.is_healthy, READY_S_MAX, every_s=0.5)
 
     add, backup = re.findall(r"`(warren [^`]+)`", said)
     succeed(project, f"{add.replace('NAME', 'anna')} --password {PASSWORD}")

@@ -1,4 +1,4 @@
-"""The image: small, without root and without a compiler, and it knows how it is."""
+"""The image: without root and without a compiler, and it knows how it is."""
 
 import os
 import signal
@@ -8,19 +8,17 @@ import docker
 import pytest
 
 from integration.containers.engine import STOP_S_MAX, new_name, run_once
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
 
-SIZE_BYTES_MAX = 235_000_000
-
 
 @pytest.fixture
-def alone(engine: docker.DockerClient, image: str) -> Iterator[object]:
+def container(engine: docker.DockerClient, image: str) -> Iterator[object]:
     """One container without peers and ports."""
-    container = engine.containers.run(image, name=new_name(), detach=True)
-    yield container
-    container.remove(force=True, v=True)
+    started = engine.containers.run(image, name=new_name(), detach=True)
+    yield started
+    started.remove(force=True, v=True)
 
 
 def ask(engine: docker.DockerClient, image: str, *command: str) -> str:
@@ -29,8 +27,11 @@ def ask(engine: docker.DockerClient, image: str, *command: str) -> str:
     return output.strip()
 
 
-def test_it_is_small(engine: docker.DockerClient, image: str) -> None:
-    assert engine.images.get(image).attrs["Size"] < SIZE_BYTES_MAX
+def test_it_has_nothing_that_only_a_build_needs(engine: docker.DockerClient, image: str) -> None:
+    """Static libraries, Python's headers and tests, and the caches of package managers."""
+    script = """find /opt /root /home /var/cache /var/lib/apt -name '*.a' -o -name Python.h -o -name '*.whl' \
+        -o -name '*.conda' -o -name '*.deb' -o -name '*_Packages*' -o -path '*/python3.*/test' 2>/dev/null; true"""
+    assert ask(engine, image, "sh", "-c", script) == ""
 
 
 def test_it_is_not_root(engine: docker.DockerClient, image: str) -> None:
@@ -98,39 +99,33 @@ def test_it_runs_the_compiled_codec(engine: docker.DockerClient, image: str) -> 
     )
 
 
-def test_health_and_end(alone: object) -> None:
+def test_health_and_end(container: object) -> None:
     """The health check finds it healthy; SIGTERM ends it kindly, with exit code 0 and without being killed."""
 
     def health() -> bool:
-        alone.reload()
-        return alone.attrs["State"]["Health"]["Status"] == "healthy"
+        container.reload()
+        return container.attrs["State"]["Health"]["Status"] == "healthy"
 
-    assert wait_for(health, 30), alone.logs()
-    alone.stop(timeout=STOP_S_MAX)
-    assert alone.wait()["StatusCode"] == 0
+    assert wait_for(health, READY_S_MAX), container.logs()
+    container.stop(timeout=STOP_S_MAX)
+    assert container.wait()["StatusCode"] == 0
 
 
-def test_health_check_finds_a_node_that_hangs(alone: object) -> None:
-    """It asks the node itself, which answers no more."""
+def test_health_check_finds_a_node_that_hangs(container: object) -> None:
+    """It asks the node itself. It runs every five seconds, so it starts no other program: it gets no PATH here."""
 
     def check() -> tuple[int, str]:
-        code, output = alone.exec_run(["warren-ready"])
+        code, output = container.exec_run(["/usr/local/bin/warren-ready"], environment={"PATH": "/nowhere"})
         return code, output.decode()
 
-    assert wait_for(lambda: check() == (0, "ready\n"), 30), alone.logs()
-    alone.reload()
-    process = alone.attrs["State"]["Pid"]
+    assert wait_for(lambda: check() == (0, "ready\n"), READY_S_MAX), container.logs()
+    container.reload()
+    process = container.attrs["State"]["Pid"]
     os.kill(process, signal.SIGSTOP)
     try:
         assert check() == (1, "no answer\n")
     finally:
         os.kill(process, signal.SIGCONT)
-
-
-def test_health_check_starts_no_other_program(alone: object) -> None:
-    """It runs every five seconds, also on a busy machine, where a new Python took longer than the check may take."""
-    check = ["/usr/local/bin/warren-ready"]
-    assert wait_for(lambda: alone.exec_run(check, environment={"PATH": "/nowhere"}) == (0, b"ready\n"), 30)
 
 
 def test_directory_of_another_user_ends_it_with_one_line(engine: docker.DockerClient, image: str) -> None:

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from integration.containers.engine import ContainerNode, Containers
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 from integration.nothing_lost import Options, Run
 
 pytestmark = pytest.mark.timeout(1200)
@@ -36,13 +36,13 @@ class ContainerRun(Run):
         started = time.monotonic()
         before = self.history.confirmed
         victim.cut_off()
-        if not wait_for(lambda: not self._is_seen(victim), CUT_S):
+        if not wait_for(lambda: not self._is_seen(victim), READY_S_MAX):
             self.result.errors.append(f"{victim.name} was cut off, and the others see it still")
         time.sleep(max(0.0, started + CUT_S - time.monotonic()))
         if self.history.confirmed == before:
             self.result.errors.append("nothing was confirmed while one node was cut off")
         victim.put_back()
-        if not wait_for(lambda: self._is_seen(victim), CUT_S):
+        if not wait_for(lambda: self._is_seen(victim), READY_S_MAX):
             self.result.errors.append(f"{victim.name} was put back, and the others do not see it")
         # What it had ready for its sockets may still come out of it.
         self.history.pause(victim.name, started, time.monotonic())
@@ -68,4 +68,4 @@ def test_killed_cut_off_and_restarted(containers: Containers) -> None:
     print(result.line())
     assert result.errors == []
     assert result.kills >= 3
-    assert wait_for(lambda: all(node.health == "healthy" for node in containers.nodes), 30)
+    assert wait_for(lambda: all(node.health == "healthy" for node in containers.nodes), READY_S_MAX)

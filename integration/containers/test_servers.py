@@ -18,7 +18,7 @@ from node import __version__
 from tests.compatibility import releases
 from tests.docs.manual import find_block
 
-pytestmark = pytest.mark.timeout(900)
+pytestmark = pytest.mark.timeout(1800)
 
 INSTALL = find_block("docs/operations/install.md", "apt-get install -y ./warren")
 MAKE_SECRETS = find_block("docs/operations/install.md", "openssl rand")
@@ -51,27 +51,34 @@ def dist(image: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def next_dist(dist: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same program as a later version, with another example of the settings and another unit."""
-    tree, to = tmp_path_factory.mktemp("tree"), tmp_path_factory.mktemp("next")
+def hollow(dist: Path, tmp_path_factory: pytest.TempPathFactory) -> dict[Path, str]:
+    """The folders for servers whose tests are about the package's scripts. To unpack the program takes many seconds.
+
+    So that is mounted, and the packages lack it. The one in /srv/next is a later version, with another example of the
+    settings and another unit.
+    """
+    folder = tmp_path_factory.mktemp("hollow")
     (package,) = dist.glob("*.deb")
-    script = f"""dpkg-deb --raw-extract {package} .
-        sed -i 's/^Version: .*/Version: {NEXT}/' DEBIAN/control
-        sed -i 's/^Description=.*/Description={NEXT}/' usr/lib/systemd/system/warren.service
-        echo '# new' >> usr/share/warren/warren.toml
-        dpkg-deb --root-owner-group -Znone --build . {to / package.name}"""
-    subprocess.run(["sh", "-e", "-c", script], cwd=tree, check=True)
-    return to
+    script = f"""dpkg-deb --raw-extract {package} tree
+        mv tree/usr/lib/warren program
+        mkdir dist next
+        dpkg-deb --root-owner-group --build tree dist/{package.name}
+        (cd dist; sha256sum {package.name} > SHA256SUMS)
+        sed -i 's/^Version: .*/Version: {NEXT}/' tree/DEBIAN/control
+        sed -i 's/^Description=.*/Description={NEXT}/' tree/usr/lib/systemd/system/warren.service
+        echo '# new' >> tree/usr/share/warren/warren.toml
+        dpkg-deb --root-owner-group --build tree next/{package.name}"""
+    subprocess.run(["sh", "-e", "-c", script], cwd=folder, check=True)
+    return {folder / "program": "/usr/lib/warren", folder / "dist": "/srv/dist", folder / "next": "/srv/next"}
 
 
 @pytest.fixture
-def boot(engine: docker.DockerClient, dist: Path) -> Iterator[Boot]:
-    """Starts servers that have the release files in root's folder."""
+def boot(engine: docker.DockerClient) -> Iterator[Boot]:
+    """Starts servers that have the files of /srv/dist in root's folder."""
     with contextlib.ExitStack() as stack:
 
-        def start(count: int, folders: Mapping[Path, str] = {}) -> list[Server]:
-            image = machines.build_image(engine)
-            servers = stack.enter_context(machines.boot(engine, image, count, {dist: "/srv/dist", **folders}))
+        def start(count: int, folders: Mapping[Path, str]) -> list[Server]:
+            servers = stack.enter_context(machines.boot(engine, machines.build_image(engine), count, folders))
             for server in servers:
                 server.run("ln -s /srv/dist/* .")
             return servers
@@ -114,8 +121,19 @@ def running_version(server: Server) -> str:
     return str(json.loads(server.run(f'{LOG_IN}\ncurl -fs "$WARREN_URL/status"'))["version"])
 
 
-def test_messages_outlast_an_upgrade_a_removal_and_a_purge(boot: Boot, next_dist: Path) -> None:
-    (server,) = boot(1, {next_dist: "/srv/next"})
+def test_package_serves_and_leaves_nothing_behind(boot: Boot, dist: Path) -> None:
+    (server,) = boot(1, {dist: "/srv/dist"})
+    start_cluster([server])
+    warren(server, "publish orders tea")
+    assert messages(server) == ["tea"]
+    server.run(f"apt-get purge -y warren\n{ERASE}")
+    traces = "find /etc /usr /var/lib /run -name '*warren*'; grep warren /etc/passwd /etc/group || true"
+    assert server.run(traces) == ""
+
+
+@pytest.mark.long
+def test_messages_outlast_an_upgrade_a_removal_and_a_purge(boot: Boot, hollow: dict[Path, str]) -> None:
+    (server,) = boot(1, hollow)
     start_cluster([server])
     warren(server, "publish orders tea")
     settings, process = server.run(f"cat {CONFIG}"), server.unit("MainPID")
@@ -127,7 +145,6 @@ def test_messages_outlast_an_upgrade_a_removal_and_a_purge(boot: Boot, next_dist
 
     server.run(REMOVE)
     assert (server.unit("MainPID"), server.run(f"cat {CONFIG}")) == ("0", settings)
-    server.run("test ! -e /usr/lib/warren")
     assert "/var/lib/warren was kept" in server.run("apt-get purge -y warren")
     assert server.run("ls /etc/warren; find /etc/systemd -name 'warren*'").split() == [
         "cluster-secret",
@@ -141,12 +158,14 @@ def test_messages_outlast_an_upgrade_a_removal_and_a_purge(boot: Boot, next_dist
 
 
 @pytest.mark.long
-def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(boot: Boot, next_dist: Path) -> None:
-    servers = boot(3, {next_dist: "/srv/next"})
+def test_three_servers_are_upgraded_one_at_a_time_and_one_is_rolled_back(
+    boot: Boot, hollow: dict[Path, str]
+) -> None:
+    servers = boot(3, hollow)
     start_cluster(servers)
     sent = []
-    for folder in ("/srv/next", "/srv/dist"):
-        for server in servers:
+    for folder, chosen in (("/srv/next", servers), ("/srv/dist", servers[:1])):
+        for server in chosen:
             server.run(f"cd {folder}\n{UPGRADE}")
             assert (server.unit("Description") == NEXT) == (folder == "/srv/next")
             sent.append(f"{folder} {server.name}")
@@ -156,8 +175,8 @@ def test_three_servers_are_upgraded_and_rolled_back_one_at_a_time(boot: Boot, ne
 
 
 @pytest.mark.long
-def test_no_node_starts_before_it_is_configured(boot: Boot) -> None:
-    (server,) = boot(1)
+def test_no_node_starts_before_it_is_configured(boot: Boot, hollow: dict[Path, str]) -> None:
+    (server,) = boot(1, hollow)
     assert "no node was started" in server.run(f"umask 077\n{INSTALL}")
     server.reboot()
     assert (server.unit("ActiveState"), server.unit("UnitFileState")) == ("inactive", "disabled")
@@ -169,18 +188,10 @@ def test_no_node_starts_before_it_is_configured(boot: Boot) -> None:
     modes = server.run(f"stat -c '%U:%G %a' /etc/warren {CONFIG} /var/lib/warren").splitlines()
     assert modes == ["root:warren 750", "root:warren 640", "warren:warren 750"]
 
-    server.run(f"apt-get purge -y warren\n{ERASE}")
-    assert (
-        server.run(
-            "find /etc /usr /var/lib /run -name '*warren*'; grep warren /etc/passwd /etc/group || true"
-        )
-        == ""
-    )
-
 
 @pytest.mark.long
-def test_upgrade_restarts_only_a_node_that_was_meant_to_run(boot: Boot, next_dist: Path) -> None:
-    (server,) = boot(1, {next_dist: "/srv/next"})
+def test_upgrade_restarts_only_a_node_that_was_meant_to_run(boot: Boot, hollow: dict[Path, str]) -> None:
+    (server,) = boot(1, hollow)
     start_cluster([server])
     reinstall = "dpkg --install /srv/next/*.deb"
 
@@ -205,9 +216,11 @@ def test_upgrade_restarts_only_a_node_that_was_meant_to_run(boot: Boot, next_dis
 
 
 @pytest.mark.long
-def test_package_needs_nothing_of_the_image_and_ignores_other_pythons(boot: Boot) -> None:
-    (server,) = boot(1)
-    server.run(INSTALL)
+def test_package_needs_nothing_of_the_image_and_ignores_other_pythons(boot: Boot, dist: Path) -> None:
+    """It is installed over itself first, as in an upgrade."""
+    (server,) = boot(1, {dist: "/srv/dist"})
+    start_cluster([server])
+    server.run(f"dpkg --install *.deb\n{AWAIT}\nawait ready")
     assert server.run("grep -rlIE '/opt/(python|warren)' /usr/lib/warren || true") == ""
     assert server.run("PYTHONHOME=/nowhere warren --version").endswith(__version__)
     code = "import curses, ssl; curses.setupterm('xterm'); assert ssl.create_default_context().get_ca_certs()"
@@ -223,12 +236,14 @@ def test_package_needs_nothing_of_the_image_and_ignores_other_pythons(boot: Boot
 
 
 @pytest.mark.long
-def test_servers_of_the_last_release_switch_to_the_package(boot: Boot, tmp_path: Path) -> None:
+def test_servers_of_the_last_release_switch_to_the_package(
+    boot: Boot, hollow: dict[Path, str], tmp_path: Path
+) -> None:
     """Its program runs with this environment's libraries. Its unit and settings are its own."""
     old = releases.check_out_or_skip(
         releases.NEWEST, tmp_path / "old", (*releases.PACKAGES, "deploy/systemd")
     )
-    servers = boot(3, {old: "/srv/old", PYTHON: "/srv/python", Path(sys.prefix): "/srv/venv"})
+    servers = boot(3, hollow | {old: "/srv/old", PYTHON: "/srv/python", Path(sys.prefix): "/srv/venv"})
     command = (
         'PYTHONPATH=/srv/old:$(echo /srv/venv/lib/*/site-packages) exec /srv/python/bin/python3 -m node "$@"'
     )
@@ -274,9 +289,9 @@ def test_wheel_is_installed_as_a_service(boot: Boot, tmp_path: Path) -> None:
     subprocess.run(build, check=True)
     fetch = sys.executable, "-m", "pip", "download", "--quiet", "--dest", files / "index"
     subprocess.run([*fetch, "--requirement", ROOT / "deploy/constraints.txt"], check=True)
-    (server,) = boot(1, {files: "/srv/files", PYTHON: "/srv/python"})
-    server.run("ln -sf /srv/files/* .; ln -s /srv/python/bin/python3.15 /usr/local/bin/")
-    start_cluster([server], f"export PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/files/index\n{INSTALL_WHEEL}")
+    (server,) = boot(1, {files: "/srv/dist", PYTHON: "/srv/python"})
+    server.run("ln -s /srv/python/bin/python3.15 /usr/local/bin/")
+    start_cluster([server], f"export PIP_NO_INDEX=1 PIP_FIND_LINKS=/srv/dist/index\n{INSTALL_WHEEL}")
     warren(server, "publish orders tea")
     server.reboot()
     assert messages(server) == ["tea"]

@@ -14,7 +14,7 @@ from docker.models.containers import Container
 
 from integration.containers.engine import STOP_S_MAX, compose_command, new_name
 from integration.containers.swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
-from integration.harness import wait_for
+from integration.harness import READY_S_MAX, wait_for
 from integration.helpers.failover_scenario import confirming, declare, drain, send
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
@@ -51,7 +51,10 @@ class Swapped:
 
     def run(self, *arguments: str) -> None:
         subprocess.run(
-            [*compose_command(), "-p", self._name, *arguments], cwd=self.place, check=True, timeout=120
+            [*compose_command(), "-p", self._name, *arguments],
+            cwd=self.place,
+            check=True,
+            timeout=2 * READY_S_MAX,
         )
 
     def ignore_data_of_rabbitmq(self, name: str) -> None:
@@ -78,7 +81,7 @@ class Swapped:
             assert container.status == "running", log(container)
             return container.attrs["State"]["Health"]["Status"] == "healthy"
 
-        assert wait_for(is_healthy, 60, 0.2), log(container)
+        assert wait_for(is_healthy, READY_S_MAX, 0.2), log(container)
         return container
 
     def assert_message_survives(self, name: str, login: str, vhost: str = "%2F", port: int = 5672) -> None:
@@ -121,7 +124,7 @@ def run(engine: docker.DockerClient, image: str) -> Iterator[Callable[..., Conta
         ports = {"5672/tcp": ("127.0.0.1", None)}
         container = engine.containers.run(image, name=new_name(), detach=True, ports=ports, **options)
         containers.append(container)
-        assert wait_for(lambda: STARTED in log(container), 60, 0.2), log(container)
+        assert wait_for(lambda: STARTED in log(container), READY_S_MAX, 0.2), log(container)
         return container
 
     yield started
@@ -141,7 +144,7 @@ def test_variables_and_a_named_volume(swap: Callable[[str], Swapped]) -> None:
 def test_guest_and_a_folder_of_root(swap: Callable[[str], Swapped]) -> None:
     project = swap("task-queue")
     project.up("broker")
-    project.service("worker").wait(timeout=60)
+    project.service("worker").wait(timeout=READY_S_MAX)
     assert " 200 " in log(project.service("worker"))
     project.assert_message_survives("broker", "guest:guest")
 
@@ -152,7 +155,7 @@ def test_files_and_the_mnesia_folder_of_a_rabbitmq(swap: Callable[[str], Swapped
     leave_data_of_rabbitmq(mnesia)
     before = files_of_rabbitmq(mnesia)
     project.run("up", "-d", "rabbitmq")
-    assert wait_for(lambda: "warren migrate" in log(project.service("rabbitmq")), 60)
+    assert wait_for(lambda: "warren migrate" in log(project.service("rabbitmq")), READY_S_MAX)
     assert not (mnesia / "warren").exists()
     project.ignore_data_of_rabbitmq("rabbitmq")
     broker = project.up("rabbitmq")
@@ -191,7 +194,7 @@ def test_guest_gets_in_with_a_warning_also_after_rabbitmq_has_had_the_folder(
     first = run(volumes=volumes)
     with connect(first, "guest:guest") as connection:
         declare(connection.channel(), "kept")
-    assert wait_for(lambda: WARNING in log(first), 30)
+    assert wait_for(lambda: WARNING in log(first), READY_S_MAX)
     first.stop(timeout=STOP_S_MAX)
     give_to_rabbitmq(tmp_path)
     with connect(run(volumes=volumes), "guest:guest") as connection:
