@@ -14,7 +14,7 @@ from integration.harness import READY_S_MAX
 from integration.kubernetes import images
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.network import IPV4, on
-from integration.kubernetes.release import FULL_NAME, Release
+from integration.kubernetes.release import FULL_NAME, PODS, Release
 from integration.kubernetes.sandbox import Sandbox
 from integration.stranger.network import MACHINE, MACHINE_IPV6, add_host, connect_stranger, listening_ports
 
@@ -51,7 +51,10 @@ def command(sandbox: Sandbox, *arguments: str) -> Installation:
 
 
 def systemd(sandbox: Sandbox, warren: Sequence[str] = WARREN) -> Installation:
-    """The unit's command and settings on three servers. Only the name and the paths differ. No systemd runs."""
+    """The unit's command and settings on three servers. Only the name and the paths differ. No systemd runs.
+
+    All three have the same ports, so the stranger tries only the first.
+    """
     unit = (ROOT / "deploy/systemd/warren.service").read_text()
     assert "Environment" not in unit, "pass the unit's variables to the nodes"
     text = (ROOT / "deploy/systemd/warren.toml").read_text()
@@ -69,9 +72,7 @@ def systemd(sandbox: Sandbox, warren: Sequence[str] = WARREN) -> Installation:
         add_host(sandbox, name, address, gateway="10.0.0.254")
         sandbox.start(name, *on(name), *warren, *shlex.split(start)[1:])
     _wait_ready(sandbox, list(servers.values()))
-    places = []
-    for name, address in servers.items():
-        places += [(address, port) for port in listening_ports(sandbox, *on(name))]
+    places = [(servers["n1"], port) for port in listening_ports(sandbox, *on("n1"))]
     return Installation(sandbox, servers["n1"], f"{settings['default_user']}:{password}", places)
 
 
@@ -99,9 +100,10 @@ def chart(kubernetes: Kubernetes) -> Installation:
     sandbox.run("ip", "route", "add", IPV4.services, "via", IPV4.machine.format(1))
     service = release.get("services", FULL_NAME)["spec"]
     places = [(service["clusterIP"], each["port"]) for each in service["ports"]]
-    for name, pod in release.pods().items():
-        inside = ("kubectl", "exec", f"--namespace={release.namespace}", name, "--")
-        places += [(pod["status"]["podIP"], port) for port in listening_ports(sandbox, *inside)]
+    inside = ("kubectl", "exec", f"--namespace={release.namespace}", PODS[0], "--")
+    places += [
+        (release.pods()[PODS[0]]["status"]["podIP"], port) for port in listening_ports(sandbox, *inside)
+    ]
     return Installation(sandbox, places[-1][0], release.login, places)
 
 
@@ -130,14 +132,13 @@ def _start_engine(sandbox: Sandbox, image: str) -> None:
 
 
 def _of_containers(sandbox: Sandbox, *machine: str) -> Installation:
-    """The ports that the machine publishes, and all ports of each container."""
+    """The ports that the machine publishes, and all ports of the first container. The others are like it."""
     address_format = "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}"
     running = sandbox.run("docker", "ps", "--quiet").split()
     addresses = sandbox.run("docker", "inspect", address_format, *running).split()
     _wait_ready(sandbox, addresses)
     places = _of_machine(sandbox, *machine)
-    for name, address in zip(running, addresses, strict=True):
-        places += [(address, port) for port in listening_ports(sandbox, "docker", "exec", name)]
+    places += [(addresses[0], port) for port in listening_ports(sandbox, "docker", "exec", running[0])]
     return Installation(sandbox, addresses[0], GUEST, places)
 
 

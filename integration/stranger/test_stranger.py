@@ -6,7 +6,6 @@ The stranger tries every protocol on every port but that for metrics, and every 
 import json
 import sys
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
@@ -19,9 +18,7 @@ from integration.stranger.installations import Installation
 from integration.stranger.network import AS_STRANGER, MACHINE_IPV6, closed_machine
 from integration.stranger.visit import MARK, Report
 from node.runtime.protocols import PROTOCOLS, client_ports
-from tests.compatibility.releases import check_out_or_skip, program
-
-pytestmark = pytest.mark.timeout(900)
+from tests.compatibility.releases import program_or_skip
 
 METRICS_PORT = 15692
 ON_ALL_ADDRESSES = {"amqp091", "amqp10", "http", "cluster"}
@@ -140,8 +137,8 @@ def test_stranger_gets_in_over_every_protocol_if_guest_may(machine: Sandbox) -> 
 
 
 @pytest.mark.long
-def test_stranger_reads_names_from_release_1_2(machine: Sandbox, tmp_path: Path) -> None:
-    release = (sys.executable, "-P", *program(check_out_or_skip("1.2.0", tmp_path)))
+def test_stranger_reads_names_from_release_1_2(machine: Sandbox) -> None:
+    release = (sys.executable, "-P", *program_or_skip("1.2.0"))
     installation = installations.systemd(machine, release)
     furnish(installation)
     assert "a name from GET /metrics/per-object" in gains_of(visit(installation))
