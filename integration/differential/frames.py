@@ -140,7 +140,7 @@ def _shown(found: Method) -> str:
 
 
 def compare(
-    names: list[str], rabbitmq: Address, warren: Address, jobs: int = 8
+    names: list[str], rabbitmq: Address, warren: Address, jobs: int = 16
 ) -> Iterator[tuple[str, list[str], list[str]]]:
     """What RabbitMQ and Warren say to each case, many at a time: most of them are waiting.
 
@@ -150,10 +150,11 @@ def compare(
 
     def both_of(name: str) -> tuple[str, list[str], list[str]]:
         for _ in range(ATTEMPTS):
-            said = Conversation(rabbitmq, CASES[name]).run(), Conversation(warren, CASES[name]).run()
+            with ThreadPoolExecutor(2) as sides:
+                said = list(sides.map(lambda host: Conversation(host, CASES[name]).run(), (rabbitmq, warren)))
             if said[0] == said[1] or CASES[name].row is not None:
                 break
-        return name, *said
+        return name, said[0], said[1]
 
     with ThreadPoolExecutor(jobs) as pool:
         yield from pool.map(both_of, names)

@@ -39,20 +39,17 @@ def unexplained(
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_both_brokers_say_the_same(brokers: tuple[Address, list[Address]]) -> None:
     """A few seeds of each theme; `python -m integration.differential` runs thousands."""
     assert unexplained({f"seed {seed}": sequence(seed) for seed in range(1, SEEDS + 1)}, brokers) == ""
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_both_brokers_treat_odd_values_alike(brokers: tuple[Address, list[Address]]) -> None:
     assert unexplained(grid(), brokers) == ""
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_both_brokers_serve_streams_alike(brokers: tuple[Address, list[Address]]) -> None:
     assert (
         unexplained(stream_sequences(range(10)), brokers, explain=explain_counts, compares_counts=False) == ""

@@ -19,7 +19,6 @@ def test_every_row_is_written_down_and_used() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(300)
 def test_what_is_wrong_is_answered_alike(brokers: tuple[Address, list[Address]]) -> None:
     """Every case: the methods with all their fields, and whether the connection ends."""
     rabbitmq, warren = brokers

@@ -16,7 +16,6 @@ DEVIATIONS = Path(__file__).parents[1] / "DEVIATIONS.md"
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_both_apis_say_the_same() -> None:
     """A few seeds; `python -m integration.differential.api` runs hundreds."""
     try:

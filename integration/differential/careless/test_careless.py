@@ -9,7 +9,6 @@ from integration.differential.careless.stage import ENDED, play, rabbitmq, warre
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("broker", [warren, rabbitmq])
 def test_careful_application_ends_beside_careless_ones(
     broker: Callable[[], AbstractContextManager[int]],

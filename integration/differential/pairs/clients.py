@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any, NamedTuple
 
-from integration.harness import HOST
+from integration.harness import ANSWER_S_MAX, HOST
 from integration.helpers.raw_client import frame, method, short
 from node.message.field_types import encode_longstr
 from node.message.properties import decode_header, encode_header
@@ -17,7 +17,6 @@ from node.protocols.amqp10.wire.sections import decode_message
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte, Uint, Ulong, decode, encode
 from tests.protocols.mqtt import client as mqtt
 
-TIMEOUT_S = 10
 FRAME_BYTES_MAX = 131_072
 
 Fields = dict[str, Any]
@@ -34,7 +33,7 @@ class Client(ABC):
 
     def __init__(self, port: int, name: str) -> None:
         self.name = name
-        self.socket = socket.create_connection((HOST, port), TIMEOUT_S)
+        self.socket = socket.create_connection((HOST, port), ANSWER_S_MAX)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self.input = self.socket.makefile("rb")
 

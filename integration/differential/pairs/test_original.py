@@ -4,7 +4,7 @@ from contextlib import closing
 from pathlib import Path
 
 from integration.differential.pairs.clients import Amqp10, Ports
-from integration.harness import Cluster, wait_for
+from integration.harness import READY_S_MAX, Cluster, wait_for
 from node.protocols.amqp10.wire.sections import (
     Header,
     Message,
@@ -35,7 +35,7 @@ def test_a_copy_is_delayed_dead_lettered_redriven_moved_and_replayed(tmp_path: P
             with closing(Amqp10(ports, "key")) as client:
                 client.subscribe("kept")
                 message = client.accept()
-                assert wait_for(lambda: cluster.counts("kept", node) == (0, 0), 10)
+                assert wait_for(lambda: cluster.counts("kept", node) == (0, 0), READY_S_MAX)
                 return message
 
         for name, arguments in QUEUES.items():
@@ -43,9 +43,9 @@ def test_a_copy_is_delayed_dead_lettered_redriven_moved_and_replayed(tmp_path: P
         node.api("POST", "bindings/%2F/e/amq.topic/q/work", {"routing_key": "copy"})
         with closing(Amqp10(ports, "key")) as client:
             client.publish(FRONT + BARE)
-        assert wait_for(lambda: cluster.counts("dead", node)[0], 10)
+        assert wait_for(lambda: cluster.counts("dead", node)[0], READY_S_MAX)
         node.api("POST", "queues/%2F/dead/messages/redrive", {"all": True})
-        assert wait_for(lambda: cluster.counts("work", node)[0], 10)
+        assert wait_for(lambda: cluster.counts("work", node)[0], READY_S_MAX)
         node.api("POST", "queues/%2F/work/messages/move", {"all": True, "to": "kept"})
         first = consume()
         node.api("POST", "queues/%2F/kept/replay", {"since_ms": 0})

@@ -26,7 +26,7 @@ def of_grid(pair: Pair, size: Size) -> Iterator[list[Change]]:
 
 
 def of_frames(pair: Pair, size: Size) -> Iterator[list[Change]]:
-    for name, release, present in frames.compare(size.sample(CASES), *pair.amqp, jobs=16):
+    for name, release, present in frames.compare(size.sample(CASES), *pair.amqp):
         yield [Change(name, f"{release}", f"{present}")] if release != present else []
 
 

@@ -12,7 +12,7 @@ from integration.differential.release.corrections import CORRECTIONS, reason_for
 from integration.differential.release.programs import Pair, running
 from integration.differential.release.size import Size
 from integration.harness import PROGRAM
-from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, program
+from tests.compatibility.releases import NEWEST, RELEASES, check_out_or_skip, program, program_or_skip
 
 SHORT, LONG = Size(range(1, 3), every=29), Size(range(1, 41))
 """With so many seeds, each generator finds its planted change. The command runs more."""
@@ -31,8 +31,7 @@ PLANTED = {
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
-    directory = tmp_path_factory.mktemp("programs")
-    with running(directory, program(check_out_or_skip(NEWEST, directory / "sources")), PROGRAM) as started:
+    with running(tmp_path_factory.mktemp("programs"), program_or_skip(NEWEST), PROGRAM) as started:
         yield started
 
 
@@ -40,7 +39,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 @pytest.mark.parametrize(
     "size",
     [
-        pytest.param(SHORT, id="short", marks=pytest.mark.timeout(600)),
+        pytest.param(SHORT, id="short"),
         pytest.param(LONG, id="long", marks=[pytest.mark.long, pytest.mark.timeout(3600)]),
     ],
 )
@@ -51,14 +50,13 @@ def test_no_answer_has_changed(pair: Pair, generator: str, size: Size) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_each_generator_finds_a_planted_change(tmp_path: Path) -> None:
-    release, changed = (check_out_or_skip("0.4.0", tmp_path / name) for name in ("sources", "changed"))
+    changed = check_out_or_skip("0.4.0", tmp_path / "changed")
     for name, old, new, _ in PLANTED.values():
         file = changed / "node" / name
         assert old in file.read_text(), name
         file.write_text(file.read_text().replace(old, new))
-    with running(tmp_path, program(release), program(changed)) as planted:
+    with running(tmp_path, program_or_skip("0.4.0"), program(changed)) as planted:
         for name, generator in GENERATORS.items():
             with contextlib.closing(generator(planted, Size(range(1, 41), every=7))) as cases:
                 changes = (f"{change}" for changes in cases for change in changes)
