@@ -17,7 +17,6 @@ from integration.yardsticks.network import Network
 
 PORTS = {"amqp": 5672, "http": 15672, "mqtt": 1883, "stomp": 61613, "stream": 5552, "cluster": 7672}
 """The same on each host. The user guest, with the password guest, may log in at all of them."""
-READY_S_MAX = 120.0
 
 
 class Node(harness.Node):
@@ -115,14 +114,14 @@ class Nodes:
 
     def wait_ready(self) -> None:
         """Wait until all nodes are ready. Raises SetupError."""
-        deadline = time.monotonic() + READY_S_MAX
+        deadline = time.monotonic() + harness.READY_S_MAX
         for node in self:
             while not node.is_ready():
                 if troubles := self.troubles():
                     raise SetupError(troubles[0])
                 if time.monotonic() > deadline:
                     raise SetupError(
-                        f"{node.name} is not ready in {READY_S_MAX:.0f} s:\n{node.log()[-2000:]}"
+                        f"{node.name} is not ready in {harness.READY_S_MAX:.0f} s:\n{node.log()[-2000:]}"
                     )
                 time.sleep(0.2)
 

@@ -8,7 +8,8 @@ from integration.yardsticks.command import ROOT, SetupError
 
 SOURCE = Path(__file__).parent / "checker"
 PROGRAM = ROOT / "build" / "histories-checker"
-CHECK_S_MAX = 60
+CHECK_S_MAX = 300
+"""It only ends a search that would take for ever. Other runs may share the machine."""
 
 
 def build_checker() -> None:

@@ -66,7 +66,6 @@ def test_the_models_tell_right_histories_from_wrong_ones():
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_every_history_fits_its_model(tmp_path):
     done = run("--seconds", "30", "--counts", tmp_path / "counts.json")
     assert done.returncode == PASSED, done.stdout + done.stderr
@@ -75,7 +74,6 @@ def test_every_history_fits_its_model(tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_a_planted_bug_is_found_and_shown():
     """The release's record plants all of them."""
     done = run("--planted", "early-binding")

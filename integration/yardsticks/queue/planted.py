@@ -3,6 +3,8 @@
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+from cluster.membership.overload import EXTRA_GRACE_PERIODS_MAX
+from cluster.timeouts import SESSION_GRACE_MS
 from integration.yardsticks.queue.runs import Run
 lazy from node.broker.queues.handlers import consuming
 lazy from node.session.publishing.receipt import Receipt
@@ -43,11 +45,11 @@ class Planted(NamedTuple):
         return f"{__name__}:{self.plant.__name__}"
 
 
-PARTITION_S = 40
-"""These bugs do harm only when the others give up a node. On a busy machine, they may wait 35 s before they do."""
+PARTITION_S = (2 + EXTRA_GRACE_PERIODS_MAX) * SESSION_GRACE_MS // 1000
+"""These bugs do harm only when the others give up a node. The busiest cluster waits one grace period less."""
 
 PLANTED = {
-    "early-confirm": Planted(confirm_early, Run("random-node", PARTITION_S, "subscribed"), 45),
+    "early-confirm": Planted(confirm_early, Run("random-node", PARTITION_S, "subscribed"), PARTITION_S + 5),
     # A consumer may hold nothing when it is cut off, so this run cuts off eight.
     "no-requeue": Planted(keep_lost_consumers, Run("random-halves", PARTITION_S, "subscribed"), 240),
 }
