@@ -27,7 +27,8 @@ def test_subscriber_gets_earlier_letters_only_if_they_wait_and_its_queue_lasts(
     subscriber = broker.subscriber("dead")
     assert broker.client().publish(body=b"late") is DONE
     broker.wait(2_000)
-    has_lasting_queue = broker.dialect.protocol == "amqp091" or broker.dialect.variant == "durable"
+    dialect = broker.dialect
+    has_lasting_queue = dialect.protocol not in ("amqp10", "mqtt", "stomp") or dialect.variant == "durable"
     assert subscriber.bodies == ([b"early", b"late"] if strategy and has_lasting_queue else [b"late"])
 
 
