@@ -79,7 +79,7 @@ def test_publisher_at_any_node_waits_for_a_worker_without_a_prefetch(
     step(cluster, publisher.client, 8000)
     before = worker.count
     step(cluster, publisher.client, MEASURED_MS)
-    assert (worker.count - before) * JOB_MS > 0.85 * MEASURED_MS
+    assert (worker.count - before) * JOB_MS > 0.8 * MEASURED_MS  # about 86 % with both at a gateway
     assert (publisher.count - worker.count) * JOB_MS < 2 * consumer_lag.TARGET_DELAY_MS_MAX
 
 

@@ -31,7 +31,7 @@ SHARDS = 6
 
 def idle_cluster(nodes: int = 3, seed: int = 1) -> SimCluster:
     cluster = formed(nodes, SHARDS, seed=seed)
-    wait(cluster, PEER_STABLE_MS)
+    wait(cluster, 8_500)  # until the leaderships are balanced
     until(cluster, lambda: not awake(cluster), 30_000)
     return cluster
 
