@@ -182,6 +182,10 @@ class ApiDriver:
             self._built = self.node, build(self.node.status, self.node)
         return self._built[1]
 
+    def restart_server(self) -> None:
+        """The next request meets a new application, with new budgets."""
+        self._built = None
+
     def use_real_status(self) -> None:
         """Replace the fake status source with the node's own."""
 

@@ -56,7 +56,7 @@ def api() -> ApiDriver:
 
 
 def as_read(api: ApiDriver, path: str) -> dict[str, str]:
-    return {"If-Match": api("GET", path).headers["Etag"]}
+    return {"If-Match": api("GET", path).headers["ETag"]}
 
 
 def conflict_of(response: Response) -> str:

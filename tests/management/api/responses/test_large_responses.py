@@ -64,6 +64,7 @@ def test_pieces_add_up_to_the_payload(end: bytes, is_whole: bool, is_text: bool)
 def test_get_is_refused_before_it_takes_a_message(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     budget = ResponseBudget(api.view)
     monkeypatch.setattr("node.management.api.server.ResponseBudget", lambda _: budget)
+    api.restart_server()
     monkeypatch.setattr(response_budget, "WAIT_S_MAX", 0)
     with budget.claim("guest", is_repeatable=True) as unread:
         unread.add(GIB)
@@ -125,6 +126,7 @@ def test_long_lists_of_a_user_are_made_two_at_a_time(
         assert {each.status for each in await answers} == {200}
 
     monkeypatch.setattr("node.management.api.server.ResponseBudget", lambda _: budget)
+    api.restart_server()
     monkeypatch.setattr(AllBindings, "get", get)
     asyncio.run(scene())
     assert (len(begun_early), len(begun)) == (at_once, 5)
