@@ -72,6 +72,12 @@ def field(settings: Settings, key: str) -> Any:
     return getattr(settings, QUEUE_ARGUMENTS[f"x-{key}"].setting)
 
 
+def in_force(settings: Settings, key: str) -> Any:
+    """What a queue does when it is full has no effect without a limit."""
+    is_idle = key == "overflow" and settings.length_max < 0
+    return field(DEFAULTS if is_idle else settings, key)
+
+
 def declare_and_fill(api: ApiDriver, rng: random.Random) -> None:
     for name in NAMES:
         kind = {
@@ -94,7 +100,7 @@ def check_changed(answer: Any, before: dict[str, Settings], after: dict[str, Set
     }
     for name in NAMES:
         for key in VALUES.keys() - {"queue-mode"}:
-            real = field(before[name], key), field(after[name], key)
+            real = in_force(before[name], key), in_force(after[name], key)
             told = named.pop((name, key), None)
             assert (told is None) == is_same_value(key, *real), (name, key, real)
             assert told is None or real == tuple(
