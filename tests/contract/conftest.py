@@ -14,12 +14,14 @@ from typing import Any
 import pytest
 
 from node.auth.oauth import tokens
+from node.runtime.protocols import amqp10
 from tests.auth.oauth.signer import AUDIENCE, Signer
 from tests.contract import table
 from tests.contract.broker import Broker
 from tests.contract.client import Client
 from tests.contract.driver import Dialect
 from tests.contract.drivers import as_params, dialects
+from tests.contract.two_processes import TwoProcesses
 
 
 @pytest.fixture(params=as_params(dialects()), ids=str)
@@ -83,3 +85,15 @@ def oauth_broker(start: Callable[..., Broker], keys_file: Path, monkeypatch: pyt
     clock = SimpleNamespace(time=lambda: broker.world.now_ms / 1000, monotonic=time.monotonic)
     monkeypatch.setattr(tokens, "time", clock)
     return broker
+
+
+@pytest.fixture
+def node(
+    dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[TwoProcesses]:
+    """A node with two processes, for the tests of handovers."""
+    monkeypatch.setattr(amqp10, "node_name_of", lambda _member: "n1")
+    node = TwoProcesses(dialect, {})
+    yield node
+    node.close()
+    assert [each.message for each in caplog.get_records("call") if each.levelno >= logging.WARNING] == []

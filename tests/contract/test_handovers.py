@@ -1,13 +1,11 @@
 """No client notices that its connection goes to another process, and no request is executed twice or not at all."""
 
-import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.runtime.protocols import amqp10
 from node.session.clients import handovers, opening
 from tests.contract.broker import USER, VHOST, WITNESS
 from tests.contract.client import DONE, REFUSED, WAITING, Client
@@ -32,17 +30,6 @@ def dialect(request: pytest.FixtureRequest) -> Dialect:
 def only_in(*protocols: str) -> pytest.MarkDecorator:
     chosen = [each for each in DIALECTS if each.protocol in protocols]
     return pytest.mark.parametrize("dialect", as_params(chosen), ids=str)
-
-
-@pytest.fixture
-def node(
-    dialect: Dialect, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
-) -> Iterator[TwoProcesses]:
-    monkeypatch.setattr(amqp10, "node_name_of", lambda _member: "n1")
-    node = TwoProcesses(dialect, {})
-    yield node
-    node.close()
-    assert [each.message for each in caplog.get_records("call") if each.levelno >= logging.WARNING] == []
 
 
 def publisher_of(node: TwoProcesses, count: int = 1) -> Client:

@@ -1,10 +1,8 @@
 """The toy inherits handovers between the processes of a node."""
 
-from importlib import import_module
-
 import pytest
 
-from tests.contract.conftest import sees  # noqa: F401
+from tests.contract.conftest import node, sees  # noqa: F401
 from tests.toy.contract import (
     copies_of,
     dialect,  # noqa: F401
@@ -12,4 +10,4 @@ from tests.toy.contract import (
 
 pytestmark = pytest.mark.long
 
-globals().update(copies_of("test_handovers"), node=import_module("tests.contract.test_handovers").node)
+globals().update(copies_of("test_handovers"))
