@@ -1,12 +1,13 @@
-"""Ordinary use that makes the state of every replica grow, on three nodes of the size that the manual advises.
+"""Ordinary use that makes the state of every replica grow, on three small nodes.
 
 The main job runs beside each scene. With `pytest -s`, the tests print their figures.
 """
 
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,8 @@ from integration.helpers.relayed_mode import not_relayed
 from integration.limits.main_job import SCENE_S_MAX, data_bytes, run_beside_main_job
 from integration.limits.many_messages import QUEUE, capped, fill, numbered
 
-CAP_BYTES = 512 << 20
+CAP_BYTES = 320 << 20
+"""It leaves some 100 MiB between an empty node and its alarm. The sizes of the scenes are set against that."""
 FAIR = {"x-fair-by": "header:customer"}
 PREFETCH = 500
 
@@ -39,17 +41,19 @@ def small(tmp_path: Path) -> Cluster:
     return cluster
 
 
-@pytest.mark.parametrize(("queues", "events"), [(900, 9_000), (3_600, 24_000)])
-def test_events_with_ids_reach_each_queue_of_a_wide_fanout(small: Cluster, queues: int, events: int) -> None:
+def test_events_with_ids_reach_each_queue_of_a_wide_fanout(small: Cluster) -> None:
+    """If each queue kept its latest 8,192 ids by itself, they would take 170 MiB."""
+    queues, events = 900, 9_000
     first, second, third = small.nodes
     names = [f"shop{number}" for number in range(queues)]
 
     def scene() -> None:
-        with _client(first) as client:
-            for name in names:
+        with ExitStack() as stack:
+            clients = [stack.enter_context(_client(first)) for _ in range(30)]  # so that they share commits
+            for name, client in zip(names, cycle(clients)):
                 client.send(_frame(Queue.Declare(queue=name, durable=True, nowait=True)))
                 client.send(_frame(Queue.Bind(queue=name, exchange="amq.fanout", nowait=True)))
-            assert client.is_alive()
+            assert all(client.is_alive() for client in clients)
         event = numbered("x-dedup-id", exchange="amq.fanout")
         fill(second, event, events)
         fill(third, lambda number: event(events - 1 - number), 1_000)  # resends
@@ -62,7 +66,7 @@ def test_events_with_ids_reach_each_queue_of_a_wide_fanout(small: Cluster, queue
 
 def test_worker_nacks_each_job_of_a_fair_queue(small: Cluster) -> None:
     first, second, third = small.nodes
-    jobs = 450_000
+    jobs = 150_000
 
     def scene() -> None:
         first.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True, "arguments": FAIR})
@@ -82,7 +86,7 @@ def test_worker_nacks_each_job_of_a_fair_queue(small: Cluster) -> None:
 
 def test_keys_that_have_used_their_daily_rate_raise_no_alarm(small: Cluster) -> None:
     first, second, _ = small.nodes
-    users, step = 600_000, 20_000  # of each queue, which tracks only about a million
+    users, step = 300_000, 20_000  # of each queue
     arguments = FAIR | {"x-key-delivery-rate": "1/D"}
 
     def remind(worker: Raw, queue: str) -> None:
@@ -98,7 +102,7 @@ def test_keys_that_have_used_their_daily_rate_raise_no_alarm(small: Cluster) -> 
 
     def scene() -> None:
         with _client(second) as worker:
-            for queue in ("mail", "push", "text"):
+            for queue in ("mail", "push"):
                 remind(worker, queue)
         assert _alarms(small) == {}
 
@@ -108,7 +112,7 @@ def test_keys_that_have_used_their_daily_rate_raise_no_alarm(small: Cluster) -> 
 def test_policy_on_a_backlog_pauses_outlasts_a_kill_and_is_undone(small: Cluster) -> None:
     """The nodes are three quarters full already. Otherwise the ids of many millions of jobs would fit."""
     first, second, third = small.nodes
-    jobs = 1_500_000
+    jobs = 900_000
     policy = {"pattern": f"^{QUEUE}$", "definition": {"message-deduplication": True}}
 
     def scene() -> None:

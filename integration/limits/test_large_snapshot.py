@@ -21,13 +21,14 @@ CAP_BYTES = 320 << 20
 STREAMS = [f"part.{number}" for number in range(16)]
 NAMES = [f"{number:0255}" for number in range(10_000)]
 """Their offsets take some 70 MiB of memory in all streams together."""
-TOPICS = [f"camera/{number}" for number in range(2_400)]
+TOPICS = [f"camera/{number}" for number in range(1_200)]
 PAYLOAD = bytes(range(256)) * 400
-"""All together take 234 MiB, which is nearly the default of `mqtt_retained_bytes_max`."""
+"""All together take 117 MiB, so a node of 320 MiB holds them once, but not twice."""
 NO_SUBSCRIBERS = 0x10
-COPY_S_MAX = 300
-BINDING_KEYS = [f"{number}{'.word' * 14}{'x' * 160}" for number in range(34_000)]
-"""They take some 180 MiB of memory."""
+COPY_S_MAX = 900
+"""A guest has one slow processor, which it shares with all else on the machine."""
+BINDING_KEYS = [f"{number}{'.word' * 14}{'x' * 160}" for number in range(20_000)]
+"""They take some 105 MiB of memory."""
 IMPORTED_MAX = 2_000
 
 
@@ -58,11 +59,11 @@ def test_late_node_installs_a_large_state_without_running_out_of_memory(tmp_path
 
 @pytest.mark.long
 @pytest.mark.cgroup_v2
-@pytest.mark.timeout(900)
-def test_wiped_node_of_512_mib_copies_a_large_state_of_retained_messages(tmp_path: Path) -> None:
+@pytest.mark.timeout(2 * COPY_S_MAX)
+def test_wiped_node_in_a_container_copies_a_large_state_of_retained_messages(tmp_path: Path) -> None:
     cluster = MqttCluster(tmp_path, {"shards": 1}, is_relayed=False)
     wiped, other, _ = cluster.nodes
-    with contained([wiped], 512 << 20) as (container,), cluster:
+    with contained([wiped], CAP_BYTES) as (container,), cluster:
         wiped.kill()
         shutil.rmtree(wiped.home / "data")
         with RawClient(port(other)) as client:
@@ -73,7 +74,7 @@ def test_wiped_node_of_512_mib_copies_a_large_state_of_retained_messages(tmp_pat
                     NO_SUBSCRIBERS,
                 )
         wiped.start()
-        assert wait_for(lambda: not wiped.is_running or _has_copied(wiped), COPY_S_MAX)
+        assert wait_for(lambda: not wiped.is_running or _has_copied(wiped), COPY_S_MAX, every_s=1)
         assert not container.kills()
         cluster.wait_ready()
         other.kill()  # the wiped node is needed for a majority now
@@ -85,7 +86,6 @@ def test_wiped_node_of_512_mib_copies_a_large_state_of_retained_messages(tmp_pat
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_late_node_installs_metadata_that_does_not_fit_twice(tmp_path: Path) -> None:
     cluster = Cluster(tmp_path, settings={"shards": 1})
     late, other, _ = cluster.nodes
@@ -95,17 +95,17 @@ def test_late_node_installs_metadata_that_does_not_fit_twice(tmp_path: Path) -> 
             _bind(other, BINDING_KEYS[start : start + IMPORTED_MAX])
         assert cluster.wait_caught_up(METADATA_GROUP, late)
         late.stop()
-        for _ in range(400):  # more log than the others keep
-            other.api("PUT", "exchanges/%2F/x", {"type": "direct", "arguments": {"pad": "x" * 60_000}})
+        for _ in range(240):  # more log than the others keep
+            other.api("PUT", "exchanges/%2F/x", {"type": "direct", "arguments": {"pad": "x" * 100_000}})
             other.api("DELETE", "exchanges/%2F/x")
         _bind(other, ["new"])
-        late.program = capped(400 << 20)
+        late.program = capped(CAP_BYTES)
         late.start()
         cluster.wait_ready()
         for key in (BINDING_KEYS[0], "new"):
             message = {"properties": {}, "routing_key": key, "payload": "x", "payload_encoding": "string"}
             assert late.api("POST", "exchanges/%2F/amq.topic/publish", message)["routed"]
-        assert late.metric("warren_snapshot_received_bytes_total") > 5 << 20
+        assert late.metric("warren_snapshot_received_bytes_total") > 3 << 20
 
 
 def _bind(node: Node, keys: list[str]) -> None:

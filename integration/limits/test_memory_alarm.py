@@ -9,7 +9,7 @@ import pytest
 from pika.exceptions import ConnectionClosedByBroker
 
 from integration.cgroups.container import contained
-from integration.harness import Cluster, Node, wait_for
+from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw, method, short
 from integration.limits.many_messages import QUEUE, Limit, expiring, fill, under_rlimit
 from integration.limits.tenants import channel_at
@@ -17,7 +17,8 @@ from integration.limits.tenants import channel_at
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 
 CAP_BYTES = 256 << 20
-BURST = 200
+CLIENTS, BURST = 25, 8
+"""A connection waits for the commit of each request, so several share the commits."""
 ENTITIES_MAX = 2_000_000
 NO_TABLE = struct.pack(">I", 0)
 
@@ -35,16 +36,19 @@ def _binding(number: int) -> bytes:
 
 
 def _alarms(node: Node) -> list[str]:
-    return [alarm["name"] for alarm in node.status(60)["alarms"]]
+    return [alarm["name"] for alarm in node.status()["alarms"]]
 
 
 def _declare_until_refused(node: Node, request: Callable[[int], bytes]) -> int:
     """Returns about how many were declared."""
-    with Raw(node, timeout_s=120).open() as client:
-        client.send(_queue(0))
-        for first in range(0, ENTITIES_MAX, BURST):
-            client.send(b"".join(map(request, range(first, first + BURST))))
-            if not client.is_alive():
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(Raw(node, READY_S_MAX)).open() for _ in range(CLIENTS)]
+        clients[0].send(_queue(0))
+        assert clients[0].is_alive()
+        for first in range(0, ENTITIES_MAX, CLIENTS * BURST):
+            for number, client in enumerate(clients):
+                client.send(b"".join(map(request, range(first + number, first + CLIENTS * BURST, CLIENTS))))
+            if not all(client.is_alive() for client in clients):
                 return first
     raise AssertionError("nothing was refused")
 
@@ -58,7 +62,6 @@ def _declare_large_queues(node: Node) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_declaration_is_refused_only_for_an_alarm_that_stays(tmp_path: Path, nodes: int) -> None:
     """Large arguments make large checkpoints, whose rows raise the alarm long before the queues would."""
@@ -108,7 +111,7 @@ def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_pat
     (node,) = cluster.nodes
 
     def is_all_ready() -> bool:
-        return [queue["ready"] for queue in node.status(60)["queues"]] == [messages]
+        return [queue["ready"] for queue in node.status()["queues"]] == [messages]
 
     with under_rlimit(cluster.nodes, CAP_BYTES), cluster:
         node.api("PUT", f"queues/%2F/{QUEUE}", {"durable": True})
@@ -118,8 +121,8 @@ def test_consumer_that_never_settles_gets_no_more_than_the_node_can_hold(tmp_pat
             assert client.socket.recv(1 << 20), node.log()[-2000:]
             with contextlib.suppress(TimeoutError):
                 client.end()  # it reads until nothing more comes
-            print(node.status(60)["queues"])
-            assert node.status(60)["queues"][0]["ready"] > 0
+            print(node.status()["queues"])
+            assert node.status()["queues"][0]["ready"] > 0
         assert wait_for(is_all_ready, 300, every_s=1), node.log()[-2000:]
         node.kill()
         node.start()
