@@ -328,7 +328,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (recovering_member_votes, 10),
     (recovering_member_campaigns, 120),
     (recovering_member_is_counted, 2165),
-    (recovering_member_confirms_reads, 7),
+    (recovering_member_confirms_reads, 47),
     (doubt_ends_with_whatever_is_applied, 690),
     (doubt_ends_with_a_leader, 10),
     (append_is_acknowledged_before_it_is_durable, 1),

@@ -141,7 +141,7 @@ def a_restored_backup_has_no_rates(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (messages_that_go_together_take_one_token, 35),
+    (messages_that_go_together_take_one_token, 1),
     (a_move_fills_the_bucket, 35),
     (buckets_of_keys_go_before_they_are_full, 34),
     (a_queue_has_one_unacked_too_many, 4),

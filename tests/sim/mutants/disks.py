@@ -133,7 +133,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (empty_disk_is_taken_for_a_new_one, 5),
     (recovery_ends_with_a_batch_of_an_earlier_process, 11),
     (damaged_message_is_passed_over, 4),
-    (damaged_entry_is_not_applied, 4),
+    (damaged_entry_is_not_applied, 1),
     (former_member_bootstraps_again, 5),
     (quarantined_store_goes_at_once, 5),
     (full_disk_takes_any_snapshot, 20),

@@ -94,7 +94,7 @@ MUTANTS: list[tuple[Any, int]] = [
     (a_message_is_lost_on_one_replica, 2),
     (settling_depends_on_who_is_connected_here, 1),
     (returns_are_not_counted_on_one_replica, 1),
-    (sessions_of_a_node_that_is_gone_stay_on_one_replica, 7),
+    (sessions_of_a_node_that_is_gone_stay_on_one_replica, 1),
     (a_deleted_queue_stays_in_one_topology, 2),
 ]
 """As those of `tests.sim.mutants.general`."""

@@ -57,9 +57,9 @@ MUTANTS = [
     (a_change_waits_for_no_peer, 1),
 ]
 LIVENESS_MUTANTS = [
-    (a_node_that_is_cut_off_keeps_its_clients, 5),
+    (a_node_that_is_cut_off_keeps_its_clients, 3),
     (a_leader_stays_at_a_broken_link, 25),
-    (a_resource_alarm_is_not_broadcast, 16),
+    (a_resource_alarm_is_not_broadcast, 1),
 ]
 CUT_OFF_HOLDER_MUTANTS = [(a_promise_binds_nobody, 8)]
 STALE_NODE_MUTANTS = [(a_lease_never_lapses, 3)]

@@ -53,4 +53,4 @@ MUTANTS = [
     (replay_ends_with_a_restart, 5),
 ]
 
-REPEATED_REPLAY_MUTANTS = [(replay_counts_the_gaps_of_earlier_ones, 3)]
+REPEATED_REPLAY_MUTANTS = [(replay_counts_the_gaps_of_earlier_ones, 8)]

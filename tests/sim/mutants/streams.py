@@ -126,8 +126,8 @@ MUTANTS = [
     (the_cursor_is_stored_as_the_offset, 1),
     (the_stored_offset_passes_a_returned_message, 14),
     (a_standby_waits_for_ever, 1),
-    (stored_offsets_are_not_saved, 2),
+    (stored_offsets_are_not_saved, 1),
     (retention_drops_one_more, 3),
-    (a_filter_judges_a_slice_by_its_first_message, 2),
+    (a_filter_judges_a_slice_by_its_first_message, 3),
 ]
 """Each with a seed that notices it."""

@@ -24,4 +24,4 @@ def a_trace_flag_goes_to_the_first_message_of_its_command(patch: Patch) -> None:
     patch.setattr(Observer, "arrived", arrive_first)
 
 
-MUTANTS: list[tuple[Any, int]] = [(a_trace_flag_goes_to_the_first_message_of_its_command, 14)]
+MUTANTS: list[tuple[Any, int]] = [(a_trace_flag_goes_to_the_first_message_of_its_command, 10)]

@@ -80,6 +80,6 @@ MUTANTS: list[tuple[Any, int]] = [
     (checkpoint_is_rewritten_in_one_step, 1),
     (state_is_loaded_in_one_step, 1),
 ]
-JOB_MUTANTS: list[tuple[Any, int]] = [(dead_letters_of_a_queue_are_sent_in_one_step, 2)]
+JOB_MUTANTS: list[tuple[Any, int]] = [(dead_letters_of_a_queue_are_sent_in_one_step, 1)]
 for _mutant, _ in MUTANTS + JOB_MUTANTS:
     _mutant.found_as = "long step"
