@@ -126,7 +126,7 @@ MUTANTS: dict[str, list[tuple[Any, int]]] = {
     "shared ids": [(the_id_alone_makes_a_duplicate, 1)],
     "unique jobs": [(a_unique_job_keeps_out_its_own_retry, 2)],
     "missing targets": [(a_dead_letter_waits_only_on_request, 1)],
-    "full targets": [(a_dead_letter_waits_only_on_request, 1)],
+    "full targets": [(a_dead_letter_waits_only_on_request, 2)],
     "long stops": [(downtime_counts_as_disuse, 2)],
     "no confirms": [(an_ack_overtakes_a_publish_that_waits, 1)],
     "owned queues": [(a_dead_node_keeps_the_name_of_an_exclusive_queue, 7)],
