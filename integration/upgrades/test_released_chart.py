@@ -36,21 +36,26 @@ def test_upgrade_reuses_the_values_of_the_release(server: ApiServer, tmp_path: P
 @pytest.mark.long
 def test_held_upgrade_goes_back_to_the_chart_of_the_release(server: ApiServer, tmp_path: Path) -> None:
     last = chart_of(NEWEST, tmp_path)
-    helm(*release(server, "install", chart=last))
-    before = server.objects[STATEFUL_SET]["spec"]["template"]
-    helm(*release(server, "upgrade", "--reuse-values", "--set=settings.hold_upgrade=true"))
-    helm(*release(server, "upgrade", "--reset-values", chart=last))
+    hold = "--set=settings.hold_upgrade=true"
+    helm(*release(server, "install", hold, chart=last))
+    before, paths = server.objects[STATEFUL_SET]["spec"]["template"], set(server.objects)
+    helm(*release(server, "upgrade", "--reuse-values"))
+    helm(*release(server, "upgrade", "--reset-values", hold, chart=last))
     assert server.objects[STATEFUL_SET]["spec"]["template"] == before
-    assert [path for path in server.objects if "rollout" in path] == []
+    assert [
+        path
+        for path in server.objects.keys() - paths
+        if "sh.helm.release" not in path and "/jobs/" not in path
+    ] == []
 
 
 @pytest.mark.long
 def test_defaults_that_were_reused_since_the_first_chart_can_be_left(
     server: ApiServer, tmp_path: Path
 ) -> None:
-    """Helm stores them with each revision. They lack most values, and have one that is removed."""
+    """Helm stores them with each revision. They lack most values, and have one that only 1.2 and older take."""
     helm(*release(server, "install", chart=chart_of(next(iter(RELEASES)), tmp_path / "first")))
-    helm(*release(server, "upgrade", "--reuse-values", chart=chart_of(NEWEST, tmp_path / "last")))
+    helm(*release(server, "upgrade", "--reuse-values", chart=chart_of("1.2.0", tmp_path / "last")))
     assert "whenScaled" in refusal(*release(server, "upgrade", "--reuse-values"))
     helm(
         *release(server, "upgrade", "--reuse-values", "--set=persistence.whenScaled=null", "--dry-run=server")
