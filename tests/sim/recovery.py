@@ -347,8 +347,3 @@ def report_of(story: Story, seed: int, *, keep_trace: bool) -> Report:
         list(world.trace),
     )
     return report
-
-
-def failure(seed: int) -> str:
-    """Empty if the story of this seed ends well."""
-    return tell(seed).failure
