@@ -4,6 +4,7 @@ The tests are collected once, and the workers are forks of the process that has 
 a time, because the tests of a file may share a cluster. All reports go to the first process.
 """
 
+import gc
 import multiprocessing
 from collections.abc import Iterator, Sequence
 from itertools import chain, pairwise
@@ -26,6 +27,7 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     if count < 2 or session.testsfailed or session.config.option.collectonly:
         return None
     session.config._tmp_path_factory.getbasetemp()  # or each worker would make one, and delete the others'
+    gc.freeze()  # so that no process walks the collected tests, or copies their pages
     left = session.items
     while left:
         ended = Round(session, left).run(count)
