@@ -70,14 +70,16 @@ def test_all_tests_run_again_after_a_change_of_a_helper(project):
 
 def run_gate(project, *arguments, failing=""):
     """The exit code, and the targets that it has made. It finds no container engine, and installs nothing."""
+    (made := project / ".venv/made").parent.mkdir(exist_ok=True)
+    made.write_text("")
     programs = {
         "python": f'PYTHONPATH="{ROOT}" exec "{sys.executable}" "$@"',
-        "make": f'echo "made $2"; test "$2" != "{failing}"',
+        "make": f'echo "$2" >>"{made}"; test "$2" != "{failing}"',
         "docker": "false",
         "apt-get": "true",
         "python3": "true",
     }
-    (folder := project / ".venv/bin").mkdir(parents=True, exist_ok=True)
+    (folder := project / ".venv/bin").mkdir(exist_ok=True)
     for name, script in programs.items():
         (folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (folder / name).chmod(0o755)
@@ -86,7 +88,7 @@ def run_gate(project, *arguments, failing=""):
     done = subprocess.run(
         ["bash", project / ".ci/run", *arguments], env=variables, capture_output=True, text=True
     )
-    return done.returncode, re.findall(r"^made (?!install)(.+)", done.stdout, re.MULTILINE)
+    return done.returncode, [target for target in made.read_text().split() if target != "install"]
 
 
 @pytest.mark.starts_early
