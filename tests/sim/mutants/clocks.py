@@ -51,7 +51,7 @@ def what_is_due_goes_by_the_clock_of_the_node(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Any, int]] = [
-    (leaders_go_by_their_own_clock, 33),
+    (leaders_go_by_their_own_clock, 18),
     (the_fastest_clock_is_believed, 19),
     (a_log_that_is_ahead_waits_for_the_clocks, 34),
     (a_lead_is_measured_between_entries_only, 34),

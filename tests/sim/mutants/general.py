@@ -475,7 +475,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (checkpoint_rows_are_lost, 5),
     (live_bodies_are_trimmed, 2),
     (bodies_are_trimmed_before_the_checkpoint, 25),
-    (snapshot_brings_no_bodies, 2),
+    (snapshot_brings_no_bodies, 10),
     (any_later_batch_is_accepted, 15),
     (duplicates_are_accepted, 3),
     (streams_are_forgotten_at_failover, 5),
@@ -491,9 +491,9 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (the_group_is_not_told_the_prefetch, 3),
     (a_settled_range_is_one_too_long, 3),
     (confirm_comes_before_commit, 1),
-    (confirm_comes_with_the_first_group, 3),
+    (confirm_comes_with_the_first_group, 12),
     (bursts_are_sorted_whatever_queues_they_share, 3),
-    (cancel_forgets_who_waits, 6),
+    (cancel_forgets_who_waits, 25),
 ]
 """Each with a seed that once detected it: tried first, so that a test of it is quick. 0: search from seed 1 on."""
 

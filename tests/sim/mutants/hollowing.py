@@ -25,6 +25,6 @@ def hollowing_misses_a_run(patch: Patch) -> None:
 
 
 MUTANTS: list[tuple[Mutant, int]] = [
-    (hollowing_waits_for_no_checkpoint, 10),
+    (hollowing_waits_for_no_checkpoint, 99),
     (hollowing_misses_a_run, 4),
 ]

@@ -221,13 +221,13 @@ def the_plan_is_no_fixed_point(patch: Patch) -> None:
 
 MUTANTS = [
     (a_joint_commit_needs_only_the_new_voters, 4),
-    (a_joint_commit_needs_only_the_stores_that_leave, 3),
+    (a_joint_commit_needs_only_the_stores_that_leave, 7),
     (a_member_is_removed_once_no_vote_is_planned_for_it, 1),
     (a_member_is_removed_while_a_stale_leader_could_promote_it, 3),
     (a_member_is_removed_before_its_demotion_is_known_to_the_disks, 1),
     (the_id_of_a_removed_member_is_free, 3),
     (a_proposal_need_not_follow_the_newest_roster, 17),
-    (every_replica_counts_as_caught_up, 5),
+    (every_replica_counts_as_caught_up, 17),
     (a_move_demotes_before_it_promotes, 1),
     (the_planner_prefers_shared_hosts_and_zones, 14),
     (a_node_that_loses_its_vote_loses_its_sessions, 7),

@@ -113,7 +113,7 @@ LIMIT_MUTANTS: dict[str, list[tuple[Any, int]]] = {
     "nacks": [(returns_of_fair_queues_stay_unpacked, 4)],
     "unique-policy": [(backfills_are_not_admitted, 4)],
     "mqtt-retained": [(new_connections_are_charged_only_their_bytes, 1)],
-    "mqtt-wills": [(the_charge_of_a_will_ends_with_its_connection, 4)],
+    "mqtt-wills": [(the_charge_of_a_will_ends_with_its_connection, 2)],
     "key-rates": [(the_remedy_for_key_rates_is_a_purge, 4)],
 }
 """By the greed that shows them."""

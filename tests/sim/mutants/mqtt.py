@@ -262,15 +262,15 @@ def a_shared_run_keeps_only_its_first_bundle(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_repeated_delivery_gets_a_new_packet_id, 2),
-    (pubrel_comes_before_the_commit, 9),
+    (a_repeated_delivery_gets_a_new_packet_id, 3),
+    (pubrel_comes_before_the_commit, 6),
     (a_released_delivery_takes_no_credit, 1),
-    (a_takeover_ignores_the_delay_of_the_will, 5),
-    (connack_does_not_wait_for_the_old_will, 1),
-    (a_retained_message_is_routed_before_it_is_stored, 3),
+    (a_takeover_ignores_the_delay_of_the_will, 6),
+    (connack_does_not_wait_for_the_old_will, 3),
+    (a_retained_message_is_routed_before_it_is_stored, 4),
     (an_old_connection_may_still_change_its_session, 3),
     (a_takeover_leaves_the_old_connection_open, 1),
-    (inherited_deliveries_count_as_unsent, 4),
+    (inherited_deliveries_count_as_unsent, 3),
     (the_queue_of_a_share_outlives_its_members, 1),
     (a_takeover_does_not_wait_for_the_old_connection, 8),
     (a_session_ends_with_its_socket_during_the_login, 84),
@@ -281,7 +281,7 @@ SUCCESSION_MUTANTS = [(a_connection_ends_before_its_messages_are_stored, 1)]
 
 REUSED_ID_MUTANTS = [(pubcomp_comes_before_the_number_is_forgotten, 1)]
 
-LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 3)]
+LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 10)]
 
 LATE_VALUE_MUTANTS = [(a_stored_value_does_not_wait_for_its_predecessors, 5)]
 

@@ -58,7 +58,7 @@ MUTANTS = [
 ]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 3),
-    (a_leader_stays_at_a_broken_link, 25),
+    (a_leader_stays_at_a_broken_link, 4),
     (a_resource_alarm_is_not_broadcast, 1),
 ]
 CUT_OFF_HOLDER_MUTANTS = [(a_promise_binds_nobody, 8)]

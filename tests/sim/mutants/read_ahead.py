@@ -80,7 +80,7 @@ MUTANTS = [
     (what_was_never_sent_is_settled, 3),
     (returned_read_ahead_is_still_delivered, 3),
     (a_rewind_takes_back_what_was_sent, 1),
-    (returned_read_ahead_goes_to_the_tail, 6),
+    (returned_read_ahead_goes_to_the_tail, 12),
     (basic_get_takes_a_message_twice, 1),
     (read_ahead_buffer_sends_its_newest_first, 1),
     (only_one_consumers_acks_are_submitted, 1),

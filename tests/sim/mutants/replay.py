@@ -48,8 +48,8 @@ def replay_ends_with_a_restart(patch: Patch) -> None:
 
 MUTANTS = [
     (replay_takes_what_is_acked_again, 12),
-    (replay_is_not_marked_redelivered, 1),
-    (replay_is_overtaken_by_basic_get, 1),
+    (replay_is_not_marked_redelivered, 5),
+    (replay_is_overtaken_by_basic_get, 21),
     (replay_ends_with_a_restart, 5),
 ]
 
