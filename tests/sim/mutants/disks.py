@@ -136,7 +136,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (damaged_entry_is_not_applied, 1),
     (former_member_bootstraps_again, 5),
     (quarantined_store_goes_at_once, 5),
-    (full_disk_takes_any_snapshot, 20),
+    (full_disk_takes_any_snapshot, 80),
     (full_disk_acknowledges_what_it_declines, 14),
 ]
 """The mutants, each with a seed that once detected it."""

@@ -53,7 +53,7 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_refusal_stays_with_the_owner, 1),
+    (a_refusal_stays_with_the_owner, 45),
     (a_change_waits_for_no_peer, 1),
 ]
 LIVENESS_MUTANTS = [

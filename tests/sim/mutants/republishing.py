@@ -99,6 +99,6 @@ MUTANTS: list[tuple[Any, int]] = [
     (all_deliveries_of_an_id_have_one_stamp, 1),
     (a_redelivery_has_a_new_stamp, 6),
     (the_resend_of_a_copy_is_stored, 6),
-    (the_marks_of_a_shovel_make_its_resend_new, 11),
+    (the_marks_of_a_shovel_make_its_resend_new, 47),
 ]
 """Each with a seed that notices it."""
