@@ -66,8 +66,12 @@ def _play(cluster: LateCluster, rng: Random, connect: Callable[[], RandomClient]
     for client in everyone:
         client.has_hung_up = True
         client.drop()
-    operator.free_dead_letters()
-    _await_none(cluster, "something is left", lambda: _leftovers(cluster))
+
+    def leftovers() -> dict[str, Any]:
+        operator.free_dead_letters()
+        return _leftovers(cluster)
+
+    _await_none(cluster, "something is left", leftovers)
     if cluster.faults:
         _await_none(cluster, "a session stays in memory", lambda: _reached_sessions(cluster))
 

@@ -51,7 +51,12 @@ class Operator:
             self._repairs.pop(0)()
 
     def free_dead_letters(self) -> None:
-        """They would wait for a route or for a full target, and so would the scripts that forward them."""
+        """They would wait for a route or for a full target, and so would the scripts that forward them.
+
+        Call it until it has taken effect: a node that was cut off for long drops the commands of its old epoch.
+        """
+        if self._cluster.cores[1].metadata.topology.queue(VHOST, "letters"):
+            return
         self._cluster.declare("letters", {}, group=1)
         self._cluster.change(changes.bind_queue(0, VHOST, "letters", "amq.fanout", "", {}, session=0))
         if record := self._cluster.cores[1].metadata.topology.queue(VHOST, "tight"):
