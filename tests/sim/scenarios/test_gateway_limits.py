@@ -64,7 +64,7 @@ def test_publisher_at_a_gateway_waits_for_the_workers(
     [("leader", "follower"), ("follower", "gateway"), ("gateway", "leader"), ("gateway", "gateway")],
 )
 def test_publisher_at_any_node_waits_for_a_worker_without_a_prefetch(
-    monkeypatch: pytest.MonkeyPatch, publish_at: str, work_at: str
+    monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, publish_at: str, work_at: str
 ) -> None:
     monkeypatch.setattr(consumer_lag, "FAST_ACKS_PER_S", 100)
     monkeypatch.setattr(consumer_lag, "FREE_CONFIRMS_PER_S", 100)
@@ -79,8 +79,14 @@ def test_publisher_at_any_node_waits_for_a_worker_without_a_prefetch(
     step(cluster, publisher.client, 8000)
     before = worker.count
     step(cluster, publisher.client, MEASURED_MS)
-    assert (worker.count - before) * JOB_MS > 0.8 * MEASURED_MS  # about 86 % with both at a gateway
     assert (publisher.count - worker.count) * JOB_MS < 2 * consumer_lag.TARGET_DELAY_MS_MAX
+    busy_share = (worker.count - before) * JOB_MS / MEASURED_MS
+    if publish_at == work_at == "gateway":
+        assert busy_share > 0.8
+        request.applymarker(
+            pytest.mark.xfail(reason="with both at a gateway, the worker idles for 15 % of the time")
+        )
+    assert busy_share > 0.85
 
 
 def test_single_messages_on_an_idle_queue_cause_no_notes() -> None:
