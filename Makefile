@@ -74,7 +74,7 @@ test: install ## run the tests, on every core (JOBS=0: one at a time; TEST_SWEEP
 test-long: install image ## every test, planted bug, seed and scene; takes hours, and goes on where it stopped (needs root)
 	$(BIN)/python -m integration.record --trial $(ARGS)
 
-record: install image ## all that a release needs, with its record in the manual; takes a night, and resumes (needs root)
+record: install image ## all that a release needs, with its record in the manual; takes many hours, and resumes (needs root)
 	$(BIN)/python -m integration.record $(ARGS)
 
 bounds: install ## run the tests with the oldest and with the newest packages that pyproject.toml allows

@@ -1,6 +1,6 @@
 """Runs all that a release needs, and writes the record into docs/how-warren-is-tested.md.
 
-It takes a night, and goes on where it stopped. What has failed or was skipped runs again, and a failure stays in
+It takes many hours, and goes on where it stopped. What has failed or was skipped runs again, and a failure stays in
 the record. Commit integration/record/ledger.json with the page, and the run can go on from any clone.
 
 A NAME is that of a check, or the beginning of a piece's key, such as long:integration/faults/.
@@ -10,6 +10,7 @@ import argparse
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
 
 from packaging.version import Version
 
@@ -36,7 +37,7 @@ def main() -> int:
     names = options.names or list(LONG_TESTS if options.trial else CHECKS)
     try:
         if options.require:
-            require_whole(parse(LEDGER.read_text()), node.__version__, runner.product())
+            require_whole(parse(LEDGER.read_text()), node.__version__, runner.product)
             return 0
         if options.cause:
             _note_cause(runner, *options.cause)
@@ -57,10 +58,11 @@ def main() -> int:
     return 0 if all(_has_passed(ledger, name) for name in names) else 1
 
 
-def require_whole(ledger: Ledger, version: str, commit: str) -> None:
-    """Refuse a final version, unless all checks have run on this commit of the product."""
+def require_whole(ledger: Ledger, version: str, find_commit: Callable[[], str]) -> None:
+    """Refuse a final version, unless all checks have run on the product's commit. Other versions need no git."""
     if Version(version).is_prerelease:
         return
+    commit = find_commit()
     if (ledger.version, ledger.commit) != (version, commit):
         raise Refusal(
             f"{version} is a final version at {commit}, but the record is that of {ledger.version} at {ledger.commit}. "

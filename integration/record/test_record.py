@@ -212,11 +212,11 @@ def whole_ledger():
 )
 def test_only_a_final_version_needs_a_whole_record(spoil, reason):
     ledger = whole_ledger()
-    require_whole(ledger, "2.0.0", "abc")
+    require_whole(ledger, "2.0.0", lambda: "abc")
     spoil(ledger)
-    require_whole(ledger, "2.0.0.dev0", "abc")
+    require_whole(ledger, "2.0.0.dev0", pytest.fail)
     with pytest.raises(Refusal, match=reason):
-        require_whole(ledger, "2.0.0", "abc")
+        require_whole(ledger, "2.0.0", lambda: "abc")
 
 
 def test_a_failure_with_a_stated_cause_may_stay_in_a_release():
